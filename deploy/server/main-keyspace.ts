@@ -281,7 +281,7 @@ async function until(
   isDone: () => boolean,
 ): Promise<void> {
   const { env } = master.options;
-  for (const startMs = env.now(); ; ) {
+  for (const startMs = env.now(); ;) {
     signal.throwIfAborted();
     if (isDone()) return;
     const passedMs = env.now() - startMs;

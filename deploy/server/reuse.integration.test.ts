@@ -75,7 +75,7 @@ test("calls, watches, and waiting timers and effects use the new code, and a run
   await eventually("the waiting work", async () => (await job.read()) === "new,tick,waiting ran new and ended new");
   finish?.();
   const all = "new,running ran old and ended new,tick,waiting ran new and ended new";
-  for (let answer = ""; answer !== all; ) {
+  for (let answer = ""; answer !== all;) {
     answer = (await watch.next()).value ?? "";
     assert.doesNotMatch(answer, /^old,/);
   }

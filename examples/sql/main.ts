@@ -59,7 +59,7 @@ try {
   await pushing;
   say("300 more tasks are pushed");
 
-  for (let isRepaired = false; !isRepaired; ) {
+  for (let isRepaired = false; !isRepaired;) {
     await setTimeout(100);
     const isReplaced = keyspace.shardIds.every((shardId) => !registry.addressesOf(shardId).includes(victim));
     isRepaired = isReplaced && (await masters.shards({ unhealthy: true })).length === 0;

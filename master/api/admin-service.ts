@@ -283,10 +283,7 @@ function mutatingHandlers(
 }
 
 type BackupCalls =
-  | `${"run" | "get" | "download" | "read" | "restore"}Backup`
-  | "listBackups"
-  | "restoreCopy"
-  | "resumeCopy";
+  `${"run" | "get" | "download" | "read" | "restore"}Backup` | "listBackups" | "restoreCopy" | "resumeCopy";
 
 function backupCalls(
   { env, master, settings, backupDir }: AdminServiceOptions,

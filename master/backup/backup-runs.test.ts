@@ -139,7 +139,7 @@ test("an unfinished backup of some shards is listed under its id, and retention 
   );
 });
 
-test("any JSON gives a manifest with typed fields, or none", () => {
+test("any JSON gives a manifest with typed fields, or none", async () => {
   const any = fc.jsonValue({ maxDepth: 2 });
   const entry = fc.oneof(any, fc.record({ shardId: fc.nat(), index: any, error: any }));
   const manifest = fc.oneof(any, fc.record({ entries: fc.array(entry), consistent: any, id: any, failed: any }));
@@ -148,5 +148,5 @@ test("any JSON gives a manifest with typed fields, or none", () => {
     assert.ok([id, ...consistent, ...entries.map(({ error }) => error)].every((text) => typeof text === "string"));
     assert.ok(entries.every(({ shardId, index }) => Number.isSafeInteger(shardId) && Number.isSafeInteger(index)));
   });
-  fc.assert(property, { seed: 1, numRuns: 200 });
+  await fc.assert(property, { seed: 1, numRuns: 200 });
 });

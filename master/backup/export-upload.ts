@@ -51,7 +51,7 @@ export async function uploadShardExport(
   };
   try {
     await write(async (bytes) => {
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         const part = bytes.subarray(at, at + piece.length - filled);
         piece.set(part, filled);
         filled += part.length;

@@ -279,7 +279,7 @@ async function* readHere(file: string): AsyncGenerator<Uint8Array> {
 
 function readerOfMaster(masters: BackupReader): ReadFile {
   return async function* (file) {
-    for (let offset = 0; ; ) {
+    for (let offset = 0; ;) {
       const data = await masters.read(file, offset);
       if (data === undefined) throw backupDamagedError(`${file} is missing`);
       if (data.length === 0) return;

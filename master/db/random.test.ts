@@ -310,8 +310,8 @@ const command: fc.Arbitrary<MasterCommand> = fc.oneof(
   fc.record({ kind: fc.constant("holdShard" as const), shardId: small, untilMs: small, reason: text, atMs: small }),
 );
 
-test("commands survive encoding and decoding", () => {
-  fc.assert(
+test("commands survive encoding and decoding", async () => {
+  await fc.assert(
     fc.property(command, (c) => {
       const bytes = encodeMasterCommand(c);
       assert.deepEqual(encodeMasterCommand(decodeMasterCommand(bytes)), bytes);
@@ -319,14 +319,14 @@ test("commands survive encoding and decoding", () => {
   );
 });
 
-test("M8: apply is total: any bytes give a typed result; cut or altered commands never throw", () => {
+test("M8: apply is total: any bytes give a typed result; cut or altered commands never throw", async () => {
   const state = withShard();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(command.map(encodeMasterCommand))), (bytes) => {
       assert.equal(typeof applyEncodedMasterCommand(state, bytes).code, "string");
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(command, fc.nat(), fc.integer({ min: 0, max: 255 }), (c, at, byte) => {
       const bytes = encodeMasterCommand(c);
       bytes[at % bytes.length] = byte;
@@ -348,8 +348,8 @@ function restore(state: MasterState, chunkBytes: number): MasterState {
   return decoder.finish();
 }
 
-test("M8: replaying the log and restoring a snapshot at any point give equal hashes, then and afterwards", () => {
-  fc.assert(
+test("M8: replaying the log and restoring a snapshot at any point give equal hashes, then and afterwards", async () => {
+  await fc.assert(
     fc.property(
       fc.array(command, { maxLength: 60 }),
       fc.nat(60),

@@ -59,8 +59,8 @@ function seen(reports: ReportStore): unknown {
   };
 }
 
-test("a store that has filled the gaps of lost deltas equals one built from full reports", () => {
-  fc.assert(
+test("a store that has filled the gaps of lost deltas equals one built from full reports", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 8 }), (steps) => {
       const maker = new ReportDeltaBuilder(INTERVAL_MS);
       const [byDeltas, byReports] = [new ReportStore(INTERVAL_MS), new ReportStore(INTERVAL_MS)];

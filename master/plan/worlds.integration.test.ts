@@ -127,9 +127,9 @@ function checkFastPath(world: World): void {
   }
 }
 
-test("M1, M3: any events on 5 hosts and 3 masters are safe; afterwards every shard with a quorum recovers", () => {
+test("M1, M3: any events on 5 hosts and 3 masters are safe; afterwards every shard with a quorum recovers", async () => {
   const history = fc.array(fc.tuple(event, fc.integer({ min: 0, max: 12_000 })), { maxLength: 14 });
-  fc.assert(
+  await fc.assert(
     fc.property(history, (events) => {
       const world = World.ready(5, [{}, {}]);
       for (const [e, pauseMs] of events) {

@@ -151,7 +151,7 @@ export class RegistryFeed {
   }
 
   async #read(readPage: ReadPage): Promise<void> {
-    for (let afterShardId = 0; ; ) {
+    for (let afterShardId = 0; ;) {
       const page = await readPage(afterShardId);
       this.#table.take(page);
       if (page.nextShardId === 0) break;

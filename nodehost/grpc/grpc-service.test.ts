@@ -92,7 +92,7 @@ function detailOf(bytes: Buffer): Omit<Failure, "status"> {
   const fields: string[] = [];
   let retryable = false;
   // Decodes ErrorDetail manually: strings in fields 1, 2, 4 and 5, and the boolean in field 3.
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const tag = bytes[at] ?? 0;
     if (tag === 0x18) {
       retryable = bytes[at + 1] === 1;

@@ -107,7 +107,7 @@ export function feedRecordsToChecker(
   let transaction = db.useReadTransaction();
   let isWhole = true;
   try {
-    for (let last: Buffer | undefined; ; ) {
+    for (let last: Buffer | undefined; ;) {
       const beganMs = performance.now();
       const slice = readSlice(db, checker, transaction, last);
       if (slice === undefined) break;

@@ -76,7 +76,7 @@ export function findOverflowValue(page: Buffer, key: Buffer): OverflowValueLocat
 function findNode(page: Buffer, kind: number, key: Buffer): number {
   const nodes = nodesOf(page, kind);
   let low = 0;
-  for (let high = nodes.length; high - low > 1; ) {
+  for (let high = nodes.length; high - low > 1;) {
     const middle = (low + high) >> 1;
     if (compareWithNode(key, page, nodes[middle] ?? 0) < 0) high = middle;
     else low = middle;

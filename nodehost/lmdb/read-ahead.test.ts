@@ -62,7 +62,7 @@ test("a scan completes regardless of the file's content", async () => {
     maxLength: 40,
   });
   await fc.assert(
-    fc.asyncProperty(changes, async (some) => {
+    fc.property(changes, async (some) => {
       const damaged = Buffer.from(intact);
       for (const [page, at, byte] of some) damaged[4_096 * page + at] = byte;
       writeFileSync(file, damaged);
@@ -89,7 +89,7 @@ test("the loader of large values finds exactly the bytes of each, and survives d
     writeFileSync(file, damaged);
     assert.ok((load(25)?.end ?? 0) <= content.length);
   });
-  fc.assert(damage, { numRuns: 30 });
+  await fc.assert(damage, { numRuns: 30 });
 });
 
 test("nothing is read until it is needed, even if that is in the middle of the scan", async (t) => {

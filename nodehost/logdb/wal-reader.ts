@@ -51,7 +51,7 @@ export async function readBlocks(
     last: Math.min(range.last, wanted.last),
   }));
   const blocks: EntryBlock[] = [];
-  for (let at = 0; at < ranges.length; ) {
+  for (let at = 0; at < ranges.length;) {
     const count = spanLength(ranges, at);
     const span = ranges.slice(at, at + count);
     for (const [i, stored] of (await readSpan(replica, span)).entries()) {

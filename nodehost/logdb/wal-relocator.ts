@@ -237,7 +237,7 @@ export class WalRelocator {
     for (let segment = this.#next(); segment !== undefined; segment = this.#next()) {
       const moves = this.#movesOf(segment);
       if (moves.length === 0) this.#pinned.add(segment);
-      for (let at = 0; at < moves.length && !this.#stopped; ) {
+      for (let at = 0; at < moves.length && !this.#stopped;) {
         const chunk = chunkOf(moves, at);
         at += chunk.length;
         const bytes = await this.#move(chunk);

@@ -96,7 +96,7 @@ export class WalScanner {
   segment(segment: WalSegment, bytes: Uint8Array): void {
     const parser = new FrameParser(bytes, segment, this.#crc32);
     let lastGood: FrameHeader | undefined;
-    for (let block = 0; block < parser.blockCount; ) {
+    for (let block = 0; block < parser.blockCount;) {
       const header = parser.header(block);
       if (header === undefined || header.sequence <= this.#last) {
         this.#openGap(`${segment.fileName} at offset ${block * WAL_BLOCK_BYTES}`);

@@ -412,7 +412,7 @@ interface ZeroFill {
 async function writeZeros({ handle, length, spaceLeft, watch }: ZeroFill): Promise<void> {
   let space = spaceLeft();
   let step = ZERO_STEP_BYTES_MIN;
-  for (let from = 0; from < length; ) {
+  for (let from = 0; from < length;) {
     const to = Math.min(length, from + step);
     const writeMs = await watch.time("zero-writing a segment", writeStep(handle, from, to));
     const syncMs = await watch.time("syncing a segment", handle.sync());

@@ -297,7 +297,7 @@ export class WalWriter {
     const sinceMs = this.#env.now();
     // Writing in pieces adds no new kind of failure: a crash between two pieces leaves a torn frame, as a crash during
     // one write can.
-    for (let from = 0; from < bytes.length && !this.#stopped; ) {
+    for (let from = 0; from < bytes.length && !this.#stopped;) {
       const piece = bytes.subarray(from, from + this.#pieceBytes);
       const ticket = this.#watch.begin("a write of the log");
       await handle.write(piece, this.#offset + from);

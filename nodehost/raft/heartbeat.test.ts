@@ -44,7 +44,7 @@ test("after a stall a leader does not send the missed heartbeats", () => {
 /** Number of heartbeats from node 1 to node 2 during two writes per heartbeat interval. */
 function beatsBesideWrites(net: Net, forMs: number): number {
   const seen = net.sent.length;
-  for (const endMs = net.nowMs + forMs; net.nowMs < endMs; ) {
+  for (const endMs = net.nowMs + forMs; net.nowMs < endMs;) {
     net.propose(1, "x");
     net.elapse(HEARTBEAT / 2);
   }

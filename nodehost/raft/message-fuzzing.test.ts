@@ -138,8 +138,8 @@ function feed(net: Net, node: TestNode, what: Message | string): void {
   }
 }
 
-test("no sequence of messages makes the core throw or break its invariants", () => {
-  fc.assert(
+test("no sequence of messages makes the core throw or break its invariants", async () => {
+  await fc.assert(
     fc.property(fc.array(input, { maxLength: 60 }), fc.constantFrom("leader", "voter", "witness"), (inputs, kind) => {
       const net = new Net({ voters: [1, 2, 3], config: { witness: kind === "witness" } });
       const node = net.node(1);

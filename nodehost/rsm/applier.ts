@@ -232,7 +232,7 @@ export class Applier {
     if (kind !== "onDisk" || index <= this.#prefetched || this.disk?.holds(index) || machine.isPageCacheCold !== true)
       return undefined;
     const entries: Entry[] = [];
-    for (let bytes = 0; entries.length < BATCH_ENTRIES_MAX && bytes < PREFETCH_BYTES_MAX; ) {
+    for (let bytes = 0; entries.length < BATCH_ENTRIES_MAX && bytes < PREFETCH_BYTES_MAX;) {
       if (this.#queue.peek()?.type !== EntryType.Application) break;
       const entry = this.#queue.take();
       entries.push(entry);

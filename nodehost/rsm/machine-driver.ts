@@ -270,7 +270,7 @@ function isPackage(frame: string): boolean {
 }
 
 async function* inChunks(bytes: Uint8Array, chunkBytes: number): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + (at < SMALL_CHUNKS_BYTES ? chunkBytes : Math.max(chunkBytes, LATER_CHUNK_BYTES));
     yield bytes.slice(at, end);
     at = end;

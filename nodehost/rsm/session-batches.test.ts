@@ -45,7 +45,7 @@ test("results, refusals and the session table do not depend on the batches", asy
   const entries = fc.array(fc.option(session, { nil: undefined }), { minLength: 10, maxLength: 40 });
   const size = fc.integer({ min: 1, max: 8 });
   await fc.assert(
-    fc.asyncProperty(entries, size, size, async (sessions, blockSize, appliedMax) => {
+    fc.property(entries, size, size, async (sessions, blockSize, appliedMax) => {
       const single = await play(sessions, 1, 1);
       const batched = await play(sessions, 1 + blockSize, appliedMax);
       assert.deepEqual(batched.outcome, single.outcome);

@@ -291,7 +291,7 @@ function model(list: ModelSession[], { clientId, seriesId, respondedTo }: EntryS
   return "applied";
 }
 
-test("random histories agree with a simple model, and a restored replica with one that replayed the log", () => {
+test("random histories agree with a simple model, and a restored replica with one that replayed the log", async () => {
   const ids = [A, B, C, "00000000000000dd"];
   const step = fc.record({
     client: fc.nat({ max: ids.length - 1 }),
@@ -300,7 +300,7 @@ test("random histories agree with a simple model, and a restored replica with on
     behind: fc.nat({ max: 3 }),
     restore: fc.boolean(),
   });
-  void fc.assert(
+  void (await fc.assert(
     fc.property(fc.array(step, { maxLength: 80 }), fc.integer({ min: 1, max: 4 }), (steps, sessionsMax) => {
       const rig = new Rig({ sessionsMax });
       const twin = new Rig({ sessionsMax });
@@ -342,7 +342,7 @@ test("random histories agree with a simple model, and a restored replica with on
       }
     }),
     { numRuns: 300 },
-  );
+  ));
 });
 
 test("results without data cost no memory, and are never searched for eviction", () => {

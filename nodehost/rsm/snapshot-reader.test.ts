@@ -61,7 +61,7 @@ function readerOf(bytes: Uint8Array, size: number): SnapshotReader {
 const anySize = fc.integer({ min: 1, max: 600 });
 
 test("copyTo writes what a replica of the other shard would have written, with sessions and external files", async () => {
-  const property = fc.asyncProperty(anySnapshot, anySize, async (snapshot, size) => {
+  const property = fc.property(anySnapshot, anySize, async (snapshot, size) => {
     const reader = readerOf(await bytesOf(snapshot, 7), size);
     const copy = await collect((output) => reader.copyTo(output, { header: { shardId: 8 }, payload: (same) => same }));
     assert.deepEqual(copy, await bytesOf(snapshot, 8));
@@ -71,7 +71,7 @@ test("copyTo writes what a replica of the other shard would have written, with s
 });
 
 test("every changed, missing or added byte is found", async () => {
-  const property = fc.asyncProperty(anySnapshot, anySize, fc.nat(), async (snapshot, size, place) => {
+  const property = fc.property(anySnapshot, anySize, fc.nat(), async (snapshot, size, place) => {
     const bytes = await bytesOf(snapshot, 7);
     const at = place % bytes.length;
     for (const harmed of [

@@ -111,7 +111,7 @@ export class SnapshotReader {
     let { rest } = this.#parser;
     for (const { fileId, sizeBytes, crc } of this.#parser.files) {
       let found = 0;
-      for (let left = sizeBytes; left > 0; ) {
+      for (let left = sizeBytes; left > 0;) {
         const chunk = rest.length > 0 ? rest : await this.#next();
         if (chunk === undefined) throw bad(`external file ${fileId} lacks its last ${left} bytes`);
         const part = chunk.subarray(0, left);

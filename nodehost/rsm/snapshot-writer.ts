@@ -57,7 +57,7 @@ export class SnapshotWriter implements SnapshotSink {
     if (this.#failed) throw new Error("snapshot sink: an earlier write failed");
     this.#busy = true;
     try {
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         const part = bytes.subarray(at, at + this.#block.length - this.#filled);
         this.#block.set(part, this.#filled);
         this.#filled += part.length;

@@ -97,7 +97,7 @@ export class WritableSnapshotFile {
 export async function* readChunks(files: Files, path: string, chunkBytes: number): AsyncGenerator<Uint8Array> {
   const handle = await files.open(path, { readOnly: true });
   try {
-    for (let position = 0; ; ) {
+    for (let position = 0; ;) {
       const chunk = new Uint8Array(chunkBytes);
       const count = await handle.read(chunk, position);
       if (count > 0) yield chunk.subarray(0, count);

@@ -558,7 +558,7 @@ export class TestObjects extends Administration implements FeedClient {
     trigger: WatchTrigger | undefined,
   ): AsyncGenerator<WatchedValue<unknown>> {
     const triggered = new EventTarget();
-    for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true; ) {
+    for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true;) {
       const value = query(this.#machine);
       // Wait for the next change. The wait rejects when `signal` aborts, which ends the loop.
       if (value === WATCH_ANSWER_UNCHANGED || Buffer.compare(value, last) === 0) {

@@ -112,11 +112,11 @@ const uint = fc.oneof(
 );
 const id = uint.map((value) => Math.max(1, value));
 
-test("any integers survive in every compact row", () => {
+test("any integers survive in every compact row", async () => {
   const u32 = fc.nat(0xffffffff);
   const row = fc.record({ shardId: uint, from: id, to: id, term: uint, lineage: uint });
   const extras = fc.record({ a: uint, b: uint, c: uint, small: u32, yes: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(row, extras, (head, e) => {
       const key = { replicaId: e.a, incarnation: e.small, sequence: e.c };
       const messages: WireMessage[] = [
@@ -200,7 +200,7 @@ function survives(call: () => unknown): void {
   }
 }
 
-test("random and mutated bytes give MalformedError or messages, never anything else", () => {
+test("random and mutated bytes give MalformedError or messages, never anything else", async () => {
   const decoder = new MessageDecoder(crc32);
   const seeds = [...goldenFrames().values()];
   const readers: ((frame: Uint8Array) => unknown)[] = [
@@ -222,7 +222,7 @@ test("random and mutated bytes give MalformedError or messages, never anything e
     for (const [at, value] of changes) if (bytes.length > 0) bytes[at % bytes.length] = value;
     return bytes;
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), mutated, withRun(fc.constantFrom(...seeds))), (bytes) => {
       for (const read of readers) survives(() => read(bytes));
     }),
@@ -314,7 +314,7 @@ test("a batch above the soft limit becomes several frames, all with the durable 
   assert.deepEqual(frames, [2, 2, 1, 1]);
 });
 
-test("long blocks are sent without a copy, and outlive the buffer in which their frames are joined", () => {
+test("long blocks are sent without a copy, and outlive the buffer in which their frames are joined", async () => {
   const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
   const blockSizes = fc.array(fc.constantFrom(0, 3_000, 9_000, 9_001), { maxLength: 3 });
   const property = fc.property(fc.array(fc.tuple(blockSizes, fc.boolean())), (plan) => {
@@ -343,10 +343,10 @@ test("long blocks are sent without a copy, and outlive the buffer in which their
     for (let at = 0; at < stream.length; at += 1_000) reader.push(stream.subarray(at, at + 1_000));
     assert.deepEqual(received, sent);
   });
-  fc.assert(property, { numRuns: 30, seed: 1 });
+  await fc.assert(property, { numRuns: 30, seed: 1 });
 });
 
-test("frames survive any split of the stream", () => {
+test("frames survive any split of the stream", async () => {
   const w = new ByteWriter();
   const sizes = [0, 1, 100, 20_000, 3, 70_000, 0];
   for (const size of sizes) {
@@ -355,7 +355,7 @@ test("frames survive any split of the stream", () => {
     sealFrame(w, { start, end: w.length }, size, crc32);
   }
   const stream = w.finish();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 65_536 }))), (cuts) => {
       const seen: number[] = [];
       const onFrame = (_kind: number, frame: Uint8Array, durable: number): boolean => {

@@ -37,7 +37,7 @@ interface OpenCall<Request> {
 /** The functions with which a `Channel` posts messages to the other thread, and serves that thread's requests. */
 export interface ThreadChannelOptions<Out, In> {
   /** The port's postMessage. */
-  readonly post: (messages: readonly Message<Out>[], transfer: readonly ArrayBuffer[]) => void;
+  readonly post: (messages: readonly Message<Out>[], transfer: ArrayBuffer[]) => void;
   readonly serve: (request: In, signal: AbortSignal) => Promise<Answer>;
 }
 

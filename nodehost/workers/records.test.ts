@@ -6,13 +6,13 @@ import { packEntries, packResults, unpackEntries, unpackResults } from "./record
 
 const bytes = fc.uint8Array({ maxLength: 40 });
 
-test("entries and results survive the transfer between threads", () => {
+test("entries and results survive the transfer between threads", async () => {
   const entry = fc.record({ index: fc.maxSafeNat(), cmd: bytes }, { noNullPrototype: true });
   const result = fc.record(
     { value: fc.maxSafeInteger(), data: bytes },
     { requiredKeys: ["value"], noNullPrototype: true },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry), fc.array(result), (entries, results) => {
       assert.deepEqual(unpackEntries(packEntries(entries)), entries);
       assert.deepEqual(unpackResults(packResults(results)), results);

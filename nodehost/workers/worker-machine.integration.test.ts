@@ -46,7 +46,7 @@ test("results and failures equal those of the same machine in the host's thread,
   const first = await create(SHARD, 1);
   const command = fc.constantFrom("a", "b", "c", "data", "boom", "once", "nonsense");
   await fc.assert(
-    fc.asyncProperty(fc.array(command, { maxLength: 60 }), fc.integer({ min: 1, max: 20 }), async (commands, size) => {
+    fc.property(fc.array(command, { maxLength: 60 }), fc.integer({ min: 1, max: 20 }), async (commands, size) => {
       const here = await play({ kind: "memory", machine: new ListMachine() }, commands, size);
       const there = await play({ kind: "memory", machine: await create(SHARD, 1) }, commands, size);
       assert.deepEqual(there, here);

@@ -78,8 +78,8 @@ function chunks(bytes: Buffer, cuts: readonly number[]): Buffer[] {
   return places.slice(1).map((place, at) => bytes.subarray(places[at], place));
 }
 
-it("reads the same commands however the bytes are split", () => {
-  fc.assert(
+it("reads the same commands however the bytes are split", async () => {
+  await fc.assert(
     fc.property(samples, fc.array(fc.nat(), { maxLength: 20 }), (commands, cuts) => {
       const { events, parser } = recorder();
       const all = Buffer.concat(commands.map((command) => command.bytes));
@@ -103,7 +103,7 @@ it("reads byte by byte", () => {
   assert.deepEqual(events, ['connect {"a": 1}', "publish a undefined 0 0d0a0a", "publish a b 1 7879", "ping"]);
 });
 
-it("arbitrary bytes: commands or ProtocolViolation, and bounded memory", () => {
+it("arbitrary bytes: commands or ProtocolViolation, and bounded memory", async () => {
   const spoiled = fc.tuple(samples, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 })).map(([all, edits]) => {
     const bytes = Buffer.concat(all.map((command) => command.bytes));
     for (const [at, value] of edits) if (bytes.length > 0) bytes[at % bytes.length] = value;
@@ -114,7 +114,7 @@ it("arbitrary bytes: commands or ProtocolViolation, and bounded memory", () => {
     .tuple(fc.constantFrom("PUB", "HPUB", "SUB", "UNSUB", "CONNECT", "MSG"), fc.string({ maxLength: 40 }))
     .map(([verb, rest]) => Buffer.from(`${verb} ${rest}\r\n`));
   const most = LIMITS.controlLineBytesMax + LIMITS.payloadBytesMax + 2;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(spoiled, noise, verbs, withRun(spoiled)),
       fc.array(fc.nat(), { maxLength: 8 }),

@@ -96,7 +96,7 @@ export class BrokerSession implements NatsCommandSink {
     this.#output = new BrokerOutputBuffer(socket);
     this.#parser = new BrokerParser(owner.limits, this);
     socket.setNoDelay(true);
-    socket.on("data", (chunk) => this.#onData(chunk));
+    socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", () => this.#end());
     socket.on("close", () => {
       this.#end();

@@ -37,18 +37,18 @@ it("golden: the bytes of a whole frame and of a part", () => {
   assert.equal(parts[8], `020d0c0b0a0100000008000900${"1a000000"}${checksum}0707`);
 });
 
-it("payloads of any size survive, with their parts in any order", () => {
-  fc.assert(
+it("payloads of any size survive, with their parts in any order", async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 400 }),
       fc.integer({ min: 22, max: 80 }),
-      fc.infiniteStream(fc.nat()),
+      fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
       (payload, frameBytesMax, order) => {
         const frames = split(payload, frameBytesMax);
         for (const frame of frames) assert.ok(frame.length <= frameBytesMax);
         const mixed = frames
-          .flatMap((frame) => (order.next().value % 4 === 0 ? [frame, frame] : [frame]))
-          .map((frame) => ({ frame, at: order.next().value }))
+          .flatMap((frame) => (Number(order.next().value) % 4 === 0 ? [frame, frame] : [frame]))
+          .map((frame) => ({ frame, at: Number(order.next().value) }))
           .sort((a, b) => a.at - b.at);
         const { reassembler: into, lost } = reassembler();
         const out = mixed.map(({ frame }) => into.accept("s", frame, 0)).filter((each) => each !== undefined);
@@ -123,7 +123,7 @@ it("a payload that was changed in transit is not delivered", () => {
   assert.equal(into.heldBytes, 0);
 });
 
-it("arbitrary bytes: a payload, nothing, or MalformedError, with bounded memory", () => {
+it("arbitrary bytes: a payload, nothing, or MalformedError, with bounded memory", async () => {
   const { reassembler: into } = reassembler({ partialBytesMax: 2000, partialMessagesMax: 8 });
   const good = split(new Uint8Array(300), 100);
   const frame = fc.oneof(
@@ -136,7 +136,7 @@ it("arbitrary bytes: a payload, nothing, or MalformedError, with bounded memory"
       return changed;
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(frame, fc.nat(20), (bytes, now) => {
       try {
         into.accept("s", bytes, now);

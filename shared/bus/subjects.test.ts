@@ -36,13 +36,13 @@ it("tokens that would change the subject are refused", () => {
   }
 });
 
-it("matches like the broker's trie", () => {
+it("matches like the broker's trie", async () => {
   const token = fc.constantFrom("a", "b", "cc");
   const subject = fc.array(token, { minLength: 1, maxLength: 4 }).map((tokens) => tokens.join("."));
   const pattern = fc
     .tuple(fc.array(fc.constantFrom("a", "b", "cc", "*"), { minLength: 1, maxLength: 4 }), fc.boolean())
     .map(([tokens, rest]) => [...tokens, ...(rest ? [">"] : [])].join("."));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pattern, { maxLength: 6 }), fc.array(subject, { maxLength: 6 }), (patterns, subjects) => {
       const trie = new SubscriptionTrie<{ subject: string; queue: undefined }>();
       const interests = patterns.map((each) => ({ subject: each, queue: undefined }));

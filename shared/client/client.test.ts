@@ -273,7 +273,7 @@ test("a stream that a proxy resets is a lost connection, whatever the code of th
   const proxy = http2.createServer().listen(0, "127.0.0.1");
   let resetCode = 0;
   // It lets the host's greeting pass, and resets the stream at the first call.
-  proxy.on("stream", (stream, headers) => {
+  proxy.on("stream", (stream: http2.ServerHttp2Stream, headers) => {
     const request = upstream.request(headers).on("error", () => {});
     request.once("data", (greeting) => {
       stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });

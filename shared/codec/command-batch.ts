@@ -54,7 +54,7 @@ export function encodeCommandBatch(commands: readonly Uint8Array[]): Uint8Array 
 export function decodeCommandBatch(bytes: Uint8Array): Uint8Array[] | undefined {
   if (bytes[0] !== MAGIC[0] || MAGIC.some((byte, at) => bytes[at] !== byte)) return undefined;
   const commands: Uint8Array[] = [];
-  for (const r = new ByteReader(bytes, MAGIC.length); r.remaining > 0; ) {
+  for (const r = new ByteReader(bytes, MAGIC.length); r.remaining > 0;) {
     const length = r.remaining < LENGTH_BYTES ? Number.POSITIVE_INFINITY : r.u32();
     if (length > r.remaining) return undefined;
     commands.push(r.bytes(length));

@@ -9,17 +9,17 @@ const SEEDED = { seed: 1, numRuns: 2000 };
 const parse = (text: string): unknown => parseJsonStrictly(text, 50);
 const json = fc.json({ stringUnit: "binary", maxDepth: 4 });
 
-test("valid JSON is read as JSON.parse reads it, also after escaping", () => {
+test("valid JSON is read as JSON.parse reads it, also after escaping", async () => {
   const property = fc.property(json, fc.constantFrom("", "\t", "\r\n "), (text, indent) => {
     const value = JSON.parse(text);
     assert.deepEqual(parse(escapeJsonForDisplay(JSON.stringify(value, undefined, indent))), value);
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
   assert.deepEqual(Object.keys(Object(parse('{"__proto__":{"a":1}}'))), ["__proto__"]);
   assert.equal(escapeJsonForDisplay('"\u009b2J\u0085\u2028\u202eü👩‍👧"'), '"\\u009b2J\\u0085\\u2028\\u202eü👩‍👧"');
 });
 
-test("damaged JSON is read as JSON.parse reads it, or rejected with its line and column", () => {
+test("damaged JSON is read as JSON.parse reads it, or rejected with its line and column", async () => {
   const piece = fc.constantFrom(...'{}[]",:\\u019eE.+- \n\0\ufeff', "", "true", "null", '"a":1,');
   const run = piece.map((text) => text.repeat(400));
   const property = fc.property(json, fc.nat(), fc.nat(2), fc.oneof(piece, run), (valid, place, removed, added) => {
@@ -36,29 +36,29 @@ test("damaged JSON is read as JSON.parse reads it, or rejected with its line and
     }
     assert.deepEqual(value, JSON.parse(text));
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
 });
 
-test("a double is read from all its usual spellings", () => {
+test("a double is read from all its usual spellings", async () => {
   const property = fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), (value) => {
     for (const text of [String(value), value.toExponential(16), value.toExponential(30).toUpperCase()]) {
       assert.equal(parse(text), Number(text));
     }
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
   for (const text of ["0.10000000000000001", "1.500000000000000000000", "0e999", "-0.0"]) {
     assert.equal(parse(text), Number(text));
   }
   assert.equal(parse("1.00000762939453125"), parse("1.0000076293945312"));
 });
 
-test("an integer keeps all its digits, or is rejected", () => {
+test("an integer keeps all its digits, or is rejected", async () => {
   const property = fc.property(fc.bigInt({ min: -(10n ** 20n), max: 10n ** 20n }), fc.nat(6), (large, zeros) => {
     const text = String(large - (large % 10n ** BigInt(zeros)));
     if (String(Number(text)) === text) assert.equal(parse(text), Number(text));
     else assert.throws(() => parse(text), /would become .*\$bigint/);
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
 });
 
 test("input that JSON.parse would alter is rejected with its line and column", () => {
@@ -80,12 +80,12 @@ test("input that JSON.parse would alter is rejected with its line and column", (
   for (const [text, message] of Object.entries(cases)) assert.throws(() => parse(text), message);
 });
 
-test("no string hides a duplicate name, a rounded number or deep nesting", () => {
+test("no string hides a duplicate name, a rounded number or deep nesting", async () => {
   const tricky = fc.string({ unit: fc.constantFrom(...'"\\:[]{}1e') }).map((text) => JSON.stringify(text));
   const property = fc.property(tricky, json, (name, value) => {
     assert.throws(() => parse(`[${name},{${name}:${value},${name}:${name}}]`), /occurs twice/);
     assert.throws(() => parse(`[${name},-9007199254740993,${name}]`), /would become/);
     assert.throws(() => parseJsonStrictly(`[${name},[[${name}]]]`, 2), /nested too deeply/);
   });
-  fc.assert(property, { ...SEEDED, numRuns: 300 });
+  await fc.assert(property, { ...SEEDED, numRuns: 300 });
 });

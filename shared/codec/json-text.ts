@@ -150,7 +150,7 @@ class JsonReader {
 
   #string(): string {
     const start = this.#at;
-    for (this.#at += 1; this.#text[this.#at] !== '"'; ) {
+    for (this.#at += 1; this.#text[this.#at] !== '"';) {
       const character = this.#text[this.#at] ?? "";
       if (character < " ") throw this.#unexpected("the closing quote, or an escape such as \\n");
       const length = character === "\\" ? this.#match(ESCAPE).length : 1;

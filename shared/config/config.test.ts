@@ -245,8 +245,8 @@ test("deployment ids are safe integers from 1", () => {
   assert.equal(newDeploymentId({ hex: () => "00000000000000" }), 1);
 });
 
-test("any duration survives formatting and parsing", () => {
-  fc.assert(fc.property(fc.nat(10 ** 9), (ms) => assert.equal(parseDuration(exactDurationText(ms)), ms)));
+test("any duration survives formatting and parsing", async () => {
+  await fc.assert(fc.property(fc.nat(10 ** 9), (ms) => assert.equal(parseDuration(exactDurationText(ms)), ms)));
   assert.deepEqual([parseDuration("1.5s"), parseDuration("5"), parseDuration("5 x")], [1500, undefined, undefined]);
   for (const [text, ms] of Object.entries({
     "5 s": 5e3,
@@ -279,9 +279,9 @@ test("derived times at 5 seconds and at 5 minutes", () => {
   });
 });
 
-test("derived times are consistent at every allowed setting", () => {
+test("derived times are consistent at every allowed setting", async () => {
   const downAfterMs = fc.integer({ min: DOWN_AFTER_MIN_MS, max: DOWN_AFTER_MAX_MS });
-  fc.assert(
+  await fc.assert(
     fc.property(downAfterMs, (ms) =>
       assert.deepEqual(findControlPlaneTimingProblems(deriveControlPlaneTiming(ms)), []),
     ),

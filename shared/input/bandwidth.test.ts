@@ -12,11 +12,11 @@ test("decimal and binary units of bytes are read; bits, and rates out of range, 
   }
 });
 
-test("any text gives a whole number of bytes, or is refused", () => {
+test("any text gives a whole number of bytes, or is refused", async () => {
   const parts = fc.array(fc.constantFrom("7", "0", "9".repeat(400), ".", " ", "MB", "GiB", "/s", "-"));
   const isUsable = (bytes = BANDWIDTH_MIN_BYTES_PER_SECOND) =>
     Number.isSafeInteger(bytes) && bytes >= BANDWIDTH_MIN_BYTES_PER_SECOND;
-  fc.assert(
+  await fc.assert(
     fc.property(parts, (words) => isUsable(parseBandwidth(words.join("")))),
     { seed: 1, numRuns: 2_000 },
   );

@@ -59,14 +59,14 @@ test("the bytes of calls and answers stay as they are, because other versions re
   assert.equal(Buffer.from(w.finish()).toString("hex"), "0207026e6f0101");
 });
 
-test("calls arrive as they were packed", () => {
-  fc.assert(
+test("calls arrive as they were packed", async () => {
+  await fc.assert(
     fc.property(calls, (list) => assert.deepEqual(unpackCalls(HEADER, list.length, packed(list)), list)),
     SEEDED,
   );
 });
 
-test("a damaged block is refused, or has as many calls as it says", () => {
+test("a damaged block is refused, or has as many calls as it says", async () => {
   const property = fc.property(calls, damage, (list, damaged) => {
     try {
       assert.equal(unpackCalls(HEADER, list.length, damaged(packed(list))).length, list.length);
@@ -74,7 +74,7 @@ test("a damaged block is refused, or has as many calls as it says", () => {
       if (!(error instanceof MalformedError)) throw error;
     }
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
 });
 
 test("a block has from one call to its limit, and no more or fewer than it says", () => {
@@ -86,7 +86,7 @@ test("a block has from one call to its limit, and no more or fewer than it says"
   }
 });
 
-test("answers arrive as they were packed, and damaged ones throw nothing but MalformedError", () => {
+test("answers arrive as they were packed, and damaged ones throw nothing but MalformedError", async () => {
   const answers = fc.array(fc.tuple(fc.nat(255), uint, text, bytes));
   const property = fc.property(answers, damage, (list, damaged) => {
     const w = createAnswerWriter(1);
@@ -106,7 +106,7 @@ test("answers arrive as they were packed, and damaged ones throw nothing but Mal
       if (!(error instanceof MalformedError)) throw error;
     }
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
 });
 
 test("a call stays out of blocks if it needs a role, is large, or has an id that a block cannot carry", () => {

@@ -25,11 +25,11 @@ const date = fc.constantFrom(0, -1, 8.64e15).map((ms) => new Date(ms));
 const values = [text, number, date, fc.uint8Array({ maxLength: 3 }), fc.constantFrom(null, undefined, true, false)];
 const ordinary = fc.anything({ key, values, maxDepth: 2, withNullPrototype: true }).map((value) => encode([value]));
 
-test("ordinary states are accepted", () => {
-  fc.assert(fc.property(ordinary, isSurelyCanonicalState), { numRuns: 300 });
+test("ordinary states are accepted", async () => {
+  await fc.assert(fc.property(ordinary, isSurelyCanonicalState), { numRuns: 300 });
 });
 
-test("whatever is accepted after damage is valid and canonical", () => {
+test("whatever is accepted after damage is valid and canonical", async () => {
   const byte = fc.oneof(fc.nat(ValueTag.Date), fc.constantFrom(0x31, 0x61, 0x80), fc.nat(255));
   const damaged = fc.tuple(ordinary, fc.array(fc.tuple(fc.nat(), byte), { maxLength: 2 })).map(([bytes, changes]) => {
     for (const [at, value] of changes) bytes[at % bytes.length] = value;
@@ -38,7 +38,7 @@ test("whatever is accepted after damage is valid and canonical", () => {
   const property = fc.property(fc.oneof(damaged, withRun(ordinary)), (bytes) => {
     if (isSurelyCanonicalState(bytes)) assert.deepEqual(recoded(bytes), bytes);
   });
-  fc.assert(property, { numRuns: volume(2_000, 200_000) });
+  await fc.assert(property, { numRuns: volume(2_000, 200_000) });
 });
 
 function record(...keys: string[]): Uint8Array {

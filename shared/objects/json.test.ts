@@ -11,7 +11,7 @@ import { decodeWatchQuery } from "./watch-codec.js";
 const SEEDED = { seed: 1, numRuns: 1000 };
 const key = fc.constantFrom("a", "ü\n\u0085\u2028", "$bigint", "$bytes", "$map", "$set", "$undefined", "$object");
 
-test("every value survives a round trip through one line of JSON", () => {
+test("every value survives a round trip through one line of JSON", async () => {
   const number = fc.double({ noNaN: true, noDefaultInfinity: true });
   const values = [
     number,
@@ -36,7 +36,7 @@ test("every value survives a round trip through one line of JSON", () => {
       assert.deepEqual(valueFromJson(line, "line"), value);
     },
   );
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
 });
 
 test("wrong JSON is refused with its reason", () => {
@@ -79,7 +79,7 @@ test("the most deeply nested state survives a round trip through a line of an ex
   assert.deepEqual(valueFromJson(valueToJson({ state }), "line"), { state });
 });
 
-test("random bytes either decode as a watched query, or fail as an invalid argument", () => {
+test("random bytes either decode as a watched query, or fail as an invalid argument", async () => {
   const noise = fc.uint8Array({ max: 3, maxLength: 20 });
   const property = fc.property(fc.oneof(noise, withRun(noise)), (bytes) => {
     try {
@@ -88,14 +88,14 @@ test("random bytes either decode as a watched query, or fail as an invalid argum
       return Object(error).code === "DL_ERR_INVALID_ARGUMENT";
     }
   });
-  fc.assert(property, SEEDED);
+  await fc.assert(property, SEEDED);
 });
 
-test("ordinary JSON is written the same way beside a tagged value", () => {
+test("ordinary JSON is written the same way beside a tagged value", async () => {
   const property = fc.property(fc.jsonValue({ stringUnit: "binary" }), (value) => {
     assert.equal(valueToJson([value, 1n]), `[${valueToJson(value)},{"$bigint":"1"}]`);
   });
-  fc.assert(property, { ...SEEDED, numRuns: 300 });
+  await fc.assert(property, { ...SEEDED, numRuns: 300 });
   assert.equal(valueToJson(Object.assign([1], { toJSON: () => 2 })), "[1]");
 });
 

@@ -19,7 +19,7 @@ interface EffectTrace extends TracedObject {
 }
 
 /** A tracing channel. Check `hasSubscribers` before creating a context, so that an untraced call allocates nothing. */
-interface Tracer<Context extends object> extends Pick<TracingChannel<unknown, Context>, "start"> {
+interface Tracer<Context extends object> extends Pick<TracingChannel<Context>, "start"> {
   readonly hasSubscribers: boolean;
   tracePromise<Result>(run: () => Promise<Result>, context: Context): Promise<Result>;
 }

@@ -25,7 +25,7 @@ test("a varint with so many zero bytes that its scale overflows is rejected, and
   assert.throws(() => decodeValue(one(146)), MalformedError);
 });
 
-test("whatever is read from a long run of one byte, the position advances, and stays an integer within the input", () => {
+test("whatever is read from a long run of one byte, the position advances, and stays an integer within the input", async () => {
   const inputs = withRun(fc.constantFrom(...VALUES.map((value) => encodeValue(value, ""))));
   const property = fc.property(inputs, fc.array(fc.constantFrom(...READS), { minLength: 1 }), (bytes, reads) => {
     const r = new ValueReader(bytes);
@@ -39,7 +39,7 @@ test("whatever is read from a long run of one byte, the position advances, and s
       if (!(error instanceof MalformedError)) throw error;
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 3_000 });
+  await fc.assert(property, { seed: 1, numRuns: 3_000 });
 });
 
 test("property names with the same length, first byte and last byte are told apart", () => {

@@ -188,8 +188,8 @@ test("metadata next to data, with a command or a session, or proposed, is refuse
   assert.throws(() => parseForwardedBlockBody(buildWitnessBlockBody(mixed()).bytes), /cannot be proposed/);
 });
 
-test("random bytes cause at most a MalformedError", () => {
-  void fc.assert(
+test("random bytes cause at most a MalformedError", async () => {
+  void (await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(fc.constant(block(["a", "b"]).bytes))), (bytes) => {
       for (const open of [() => parseBlock(bytes, 1), () => parseForwardedBlockBody(bytes)]) {
         try {
@@ -199,5 +199,5 @@ test("random bytes cause at most a MalformedError", () => {
         }
       }
     }),
-  );
+  ));
 });

@@ -151,7 +151,7 @@ export class ShardQueue implements TimeSlicedJobQueue {
     const endMs = this.#slices.begin(startMs);
     try {
       if (startMs - this.#sweptMs >= SWEEP_MS) this.#sweep(startMs);
-      for (let nowMs = startMs; this.#first !== undefined && nowMs < endMs && !this.#isPaused; ) {
+      for (let nowMs = startMs; this.#first !== undefined && nowMs < endMs && !this.#isPaused;) {
         this.#runFirst(this.#first, nowMs, endMs);
         nowMs = this.#slices.now();
       }

@@ -47,7 +47,7 @@ test("neither a long message nor a long chain hides the root cause", () => {
   }
 });
 
-test("getters that throw, revoked proxies, cycles and endless chains are described, too", () => {
+test("getters that throw, revoked proxies, cycles and endless chains are described, too", async () => {
   const cycle = errorWith("a", {});
   cycle.cause = new Error("b", { cause: cycle });
   assert.equal(describeThrown(cycle, 100), "Error: a; caused by Error: b");
@@ -68,9 +68,12 @@ test("getters that throw, revoked proxies, cycles and endless chains are describ
   const isBounded = (thrown: unknown, max: number) =>
     describeThrown(thrown, max).length <= max && errorLogFields(thrown).err instanceof Error;
   const key = fc.constantFrom("cause", "errors", "error", "message", "code", "status", "toString", "name", "stack");
-  fc.assert(fc.property(fc.anything({ key, withNullPrototype: true }), fc.integer({ min: 1, max: 99 }), isBounded), {
-    seed: 1,
-  });
+  await fc.assert(
+    fc.property(fc.anything({ key, withNullPrototype: true }), fc.integer({ min: 1, max: 99 }), isBounded),
+    {
+      seed: 1,
+    },
+  );
 });
 
 test("the log gets stack, causes and short properties, but not the request of an HTTP client", () => {

@@ -108,7 +108,7 @@ function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly 
   const endOf = ({ validTo }: X509Certificate): number => Math.max(0, Date.parse(validTo));
   const candidates = [...authorities, ...chain.slice(1)].sort((a, b) => endOf(b) - endOf(a));
   const issuers: X509Certificate[] = [];
-  for (let one = chain[0]; one !== undefined && issuers.length < CHAIN_MAX; ) {
+  for (let one = chain[0]; one !== undefined && issuers.length < CHAIN_MAX;) {
     const current: X509Certificate = one;
     one = candidates.find((candidate) => isIssuedBy(current, candidate));
     if (one === undefined || issuers.includes(one)) break;

@@ -37,7 +37,4 @@ export interface SessionState {
 
 /** Why an entry of a session was not applied and has no result. The codes are from shared/errors.ts. */
 export type SessionErrorCode =
-  | "DL_ERR_SESSION_NOT_FOUND"
-  | "DL_ERR_SESSION_STALE"
-  | "DL_ERR_INVALID_SESSION"
-  | "DL_ERR_SESSION_RESULT_LOST";
+  "DL_ERR_SESSION_NOT_FOUND" | "DL_ERR_SESSION_STALE" | "DL_ERR_INVALID_SESSION" | "DL_ERR_SESSION_RESULT_LOST";

@@ -310,10 +310,14 @@ const registryView: fc.Arbitrary<RegistryView> = fc.record({
   ),
 });
 
-function roundTrips<T>(values: fc.Arbitrary<T>, encode: (value: T) => Uint8Array, decode: (bytes: Uint8Array) => T) {
+async function roundTrips<T>(
+  values: fc.Arbitrary<T>,
+  encode: (value: T) => Uint8Array,
+  decode: (bytes: Uint8Array) => T,
+) {
   // Cloned, because fast-check also creates objects without a prototype.
   const encoded = values.map((value) => ({ value: structuredClone(value), bytes: encode(value) }));
-  fc.assert(
+  await fc.assert(
     fc.property(encoded, ({ value, bytes }) => assert.deepEqual(decode(bytes), value)),
     { numRuns: 200 },
   );
@@ -324,20 +328,20 @@ test("a request survives encoding and decoding", () => roundTrips(hostRequest, e
 test("a registry survives encoding and decoding", () =>
   roundTrips(registryView, encodeRegistryView, decodeRegistryView));
 
-test("a delta survives encoding and decoding; a wrong number of sums and unknown buckets are refused", () => {
+test("a delta survives encoding and decoding; a wrong number of sums and unknown buckets are refused", async () => {
   const sum = fc.nat(2 ** 32 - 1);
   const gone = fc.record({ shardId: uint, replicaId: positive });
   const sums = fc.array(sum, { minLength: 64, maxLength: 64 });
   const delta = fc.record({ info: nodeHostInfo, gone: fc.array(gone, few), buckets, sums, logSum: sum });
-  roundTrips(delta, encodeHostDelta, decodeHostDelta);
-  const [one] = fc.sample(delta, 1);
+  await roundTrips(delta, encodeHostDelta, decodeHostDelta);
+  const [one] = await fc.sample(delta, { numRuns: 1 });
   if (one === undefined) throw new Error("no sample");
   for (const wrong of [{ sums: one.sums.slice(1) }, { buckets: [64] }, { buckets: [3, 3] }]) {
     assert.throws(() => decodeHostDelta(encodeHostDelta({ ...one, ...wrong })), MalformedError);
   }
 });
 
-test("a reply to a report survives encoding and decoding", () => {
+test("a reply to a report survives encoding and decoding", async () => {
   const reply = fc.record({
     masterTerm: uint,
     masterLineage: uint,
@@ -350,10 +354,10 @@ test("a reply to a report survives encoding and decoding", () => {
     snapshotBytesPerSecond: uint,
     featureLevel: uint,
   });
-  roundTrips(reply, encodeReportReply, decodeReportReply);
+  await roundTrips(reply, encodeReportReply, decodeReportReply);
 });
 
-test("a result survives encoding and decoding", () => {
+test("a result survives encoding and decoding", async () => {
   const result = fc.record({
     requestId: name,
     hostId: name,
@@ -361,7 +365,7 @@ test("a result survives encoding and decoding", () => {
     code: optionalName,
     detail: optionalName,
   });
-  roundTrips(result, encodeHostResult, decodeHostResult);
+  await roundTrips(result, encodeHostResult, decodeHostResult);
 });
 
 const DECODERS = [decodeNodeHostInfo, decodeHostRequest, decodeReportReply, decodeHostResult, decodeRegistryView];
@@ -376,11 +380,11 @@ function refusedOrDecoded(bytes: Uint8Array): void {
   }
 }
 
-test("garbage causes only MalformedError", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), refusedOrDecoded), { numRuns: 2000 });
+test("garbage causes only MalformedError", async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), refusedOrDecoded), { numRuns: 2000 });
 });
 
-test("a damaged or truncated report causes only MalformedError", () => {
+test("a damaged or truncated report causes only MalformedError", async () => {
   const damaged = fc
     .record({ info: nodeHostInfo, at: fc.nat(), bits: fc.integer({ min: 1, max: 255 }), keep: fc.nat() })
     .map(({ info, at, bits, keep }) => {
@@ -389,7 +393,7 @@ test("a damaged or truncated report causes only MalformedError", () => {
       bytes[place] = (bytes[place] ?? 0) ^ bits;
       return bytes.subarray(0, keep % 2 === 0 ? bytes.length : keep % bytes.length);
     });
-  fc.assert(fc.property(fc.oneof(damaged, withRun(nodeHostInfo.map(encodeNodeHostInfo))), refusedOrDecoded), {
+  await fc.assert(fc.property(fc.oneof(damaged, withRun(nodeHostInfo.map(encodeNodeHostInfo))), refusedOrDecoded), {
     numRuns: 1000,
   });
 });
@@ -427,8 +431,8 @@ test("a replica that is a member in two roles is refused", () => {
   assert.throws(() => decodeNodeHostInfo(report), /replica 1 is a member twice/);
 });
 
-test("rows of a report are found at any position; texts that are not UTF-8 are refused", () => {
-  const [one] = fc.sample(nodeHostInfo, 1);
+test("rows of a report are found at any position; texts that are not UTF-8 are refused", async () => {
+  const [one] = await fc.sample(nodeHostInfo, { numRuns: 1 });
   if (one === undefined) throw new Error("no sample");
   const row = (shardId: number): ClusterInfo => ({ ...ROW, shardId });
   const rowsOf = (...shardIds: number[]): Uint8Array => {
@@ -444,8 +448,8 @@ test("rows of a report are found at any position; texts that are not UTF-8 are r
   assert.throws(() => decodeNodeHostInfo(bytes), MalformedError);
 });
 
-test("a report of many rows is read in slices", () => {
-  const [one] = fc.sample(nodeHostInfo, 1);
+test("a report of many rows is read in slices", async () => {
+  const [one] = await fc.sample(nodeHostInfo, { numRuns: 1 });
   if (one === undefined) throw new Error("no sample");
   const clusterInfo = Array.from({ length: 1_000 }, (_, i): ClusterInfo => ({ ...ROW, shardId: i + 1 }));
   const slices = decodeNodeHostInfoInSteps(encodeNodeHostInfo({ ...one, clusterInfo }));
@@ -468,12 +472,12 @@ test("free text above the receiver's limit is truncated by the sender", () => {
   assert.ok(detail.endsWith("x…"));
 });
 
-test("the receiver escapes control characters in free text, within the limit of such text", () => {
+test("the receiver escapes control characters in free text, within the limit of such text", async () => {
   const result = { requestId: "r", hostId: "h", ok: false, code: "DL_ERR_REJECTED" };
   const detailOf = (detail: string): string => decodeHostResult(encodeHostResult({ ...result, detail })).detail;
   assert.equal(detailOf("\x1b[2J\nall well"), "\\u001b[2J\\nall well");
   assert.equal(detailOf("\x1b".repeat(4096)).length, 4096);
-  const [info] = fc.sample(nodeHostInfo, 1);
+  const [info] = await fc.sample(nodeHostInfo, { numRuns: 1 });
   assert.ok(info !== undefined);
   const report = encodeNodeHostInfo({ ...info, clusterInfo: [{ ...ROW, fault: "\x1b[2J" }] });
   assert.equal(decodeNodeHostInfo(report).clusterInfo[0]?.fault, "\\u001b[2J");

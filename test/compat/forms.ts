@@ -105,7 +105,7 @@ export async function* blocksOf(
   try {
     for (const key of logDb.list().present) {
       const { first = 1, last = 0 } = logDb.state(key) ?? {};
-      for (let next = first; next <= last; ) {
+      for (let next = first; next <= last;) {
         for (const block of await logDb.read(key, next, last, 1 << 20)) {
           yield { shardId: key.shardId, block };
           next = block.last + 1;

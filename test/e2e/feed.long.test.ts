@@ -50,7 +50,7 @@ class Reader {
       this.cursors.push(cursor);
       if (caughtUp) this.mirror.checkShelves();
     });
-    for (const wanted = this.cursors.length + 3; this.cursors.length < wanted; ) await once(lines, "line");
+    for (const wanted = this.cursors.length + 3; this.cursors.length < wanted;) await once(lines, "line");
   }
 }
 

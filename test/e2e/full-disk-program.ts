@@ -77,7 +77,7 @@ const STEPS: Record<string, () => Promise<unknown>> = {
   shortLogs: () =>
     eventually("both logs are short", () => ["host", "master"].every((owner) => logBytes(owner) <= SHORT_LOG_BYTES)),
   async fill() {
-    for (let pages = 0; ; ) {
+    for (let pages = 0; ;) {
       // While the log still has space to give back, a refusal does not last.
       const isLogShort = logBytes() <= SHORT_LOG_BYTES;
       const code = await add(KEYS[pages % KEYS.length] ?? "");

@@ -19,7 +19,7 @@ const ENDINGS: Readonly<Record<string, () => unknown>> = {
   reject: () => Promise.reject(new Error("left behind")),
   exit: () => process.exit(3),
   exhaust() {
-    for (const all = []; ; ) all.push(new Array(1e6).fill(0.5));
+    for (const all = []; ;) all.push(new Array(1e6).fill(0.5));
   },
 };
 

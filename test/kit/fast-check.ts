@@ -1,5 +1,5 @@
 /** fast-check with the seed of the run. By default it draws a new seed each time, so the gate would not be reproducible. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { FIRST_SEED } from "./volume.js";
 
 fc.configureGlobal({ seed: FIRST_SEED });

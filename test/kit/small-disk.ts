@@ -47,7 +47,7 @@ export class SmallDisk {
   fill(leaveBytes = 0): void {
     const file = openSync(this.#ballast, "a");
     const bytes = new Uint8Array(MIB).fill(1);
-    for (let size = MIB; size >= 512; ) {
+    for (let size = MIB; size >= 512;) {
       try {
         writeSync(file, bytes, 0, size);
       } catch {

@@ -37,9 +37,9 @@ test("a time that does not exist, or could mean several, is refused", () => {
   }
 });
 
-test("a printed time is read back, and one with a wrong character is read or refused", () => {
+test("a printed time is read back, and one with a wrong character is read or refused", async () => {
   const times = fc.integer({ min: 0, max: 4e12 }).map(formatIsoTime);
-  fc.assert(
+  await fc.assert(
     fc.property(times, fc.nat(23), fc.constantFrom("", ..."0139:-+ TZ."), (iso, at, character) => {
       assert.equal(read(iso), iso);
       try {

@@ -84,7 +84,7 @@ function* piecesOf(chunk: Buffer, encoding: string): Generator<Buffer> {
     yield* [chunk.subarray(0, first), chunk.subarray(first, last), chunk.subarray(last)];
     return;
   }
-  for (let start = 0; start < chunk.length; ) {
+  for (let start = 0; start < chunk.length;) {
     const end = chunk.indexOf("\n", start) + 1 || chunk.length;
     yield chunk.subarray(start, end);
     start = end;

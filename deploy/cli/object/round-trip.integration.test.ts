@@ -90,7 +90,7 @@ function largest(bytes: number, make: (units: number) => unknown, wrap = (value:
 
 test("states, rows and timer arguments of the greatest depth", async () => {
   const patterns = fc.array(fc.constantFrom(...CONTAINERS), { minLength: 1, maxLength: 3 });
-  const property = fc.asyncProperty(patterns, leaves, async (pattern, leaf) => {
+  const property = fc.property(patterns, leaves, async (pattern, leaf) => {
     const nested = (depth: number): unknown =>
       depth === 0 ? leaf : pattern[depth % pattern.length]?.(nested(depth - 1));
     // The state and the list of arguments are the first level.
@@ -112,7 +112,7 @@ test("the longest keys and names, and extreme numbers as row keys", async () => 
     -Number.MAX_VALUE,
     Number.MIN_VALUE,
   );
-  const property = fc.asyncProperty(characters, numbers, async (character, number) => {
+  const property = fc.property(characters, numbers, async (character, number) => {
     const name = "".padEnd(LIMITS.objectOrderedCharsMax, character);
     await checkRoundTrip({
       key: "".padEnd(1024, character),

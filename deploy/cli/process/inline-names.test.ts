@@ -6,7 +6,7 @@ import { transformSync } from "esbuild";
 import { fc } from "../../../test/kit/fast-check.js";
 import { inlineEsbuildNameHelper } from "./inline-names.js";
 
-test("every word keeps its place in the source, wherever the calls of the helper are", () => {
+test("every word keeps its place in the source, wherever the calls of the helper are", async () => {
   const parameters = fc.array(fc.tuple(fc.boolean(), fc.nat(600)), { maxLength: 6 });
   const property = fc.property(fc.array(parameters, { minLength: 1, maxLength: 4 }), (functions) => {
     const lines = functions.map((given, line) => {
@@ -27,5 +27,5 @@ test("every word keeps its place in the source, wherever the calls of the helper
       }
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 100 });
+  await fc.assert(property, { seed: 1, numRuns: 100 });
 });

@@ -93,7 +93,7 @@ export class ProcessLifecycle {
       clearInterval(keepAlive);
       await this.#close(shutdownTimeoutMs);
       // An IPC channel with a listener keeps the process alive.
-      if (process.connected) process.disconnect();
+      if (process.connected) process.disconnect?.();
       // Force the exit, because the application's code may keep the process alive (see `abortStart`). Wait a moment
       // first, so that the caller can print the error and set the exit code.
       if (this.#isStartAborted) setTimeout(() => process.exit(), EXIT_AFTER_FAILURE_MS).unref();

@@ -7,7 +7,7 @@
  */
 import { channel } from "node:diagnostics_channel";
 import { existsSync, readFileSync, realpathSync } from "node:fs";
-import Module, { createRequire, register } from "node:module";
+import { createRequire, type RegisterHooksOptions, registerHooks } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import {
@@ -35,9 +35,6 @@ const IMPORTED = "imported";
 /** File name of the generated module that re-exports the application's entry file. The module exists only in memory. */
 const FRONT = "drumline-front.mjs";
 const ERRORS_MAX = 10;
-
-/** The type of `Module.registerHooks`, which Node has from 22.15 on. */
-type RegisterHooks = (hooks: ReturnType<typeof hooksOf>) => { deregister(): void };
 
 /** Returns code that defines Node's module variables, such as `require`, for the files of a bundle. */
 function preludeOf(entry: string): string {
@@ -68,34 +65,25 @@ export async function importTypeScript(path: string): Promise<object> {
   const source = await bundle(entry);
   // With source maps, stack traces show the line numbers of the source files.
   process.setSourceMapsEnabled(true);
-  const registerHooks: RegisterHooks | undefined = Reflect.get(Module, "registerHooks");
-  const hooks = registerHooks?.(hooksOf(url, source));
-  if (hooks === undefined) {
-    const code = `export const { resolve, load } = (${hooksOf})(...${JSON.stringify([url, source])});`;
-    register(`data:text/javascript;base64,${Buffer.from(code).toString("base64")}`);
-  }
+  const hooks = registerHooks(hooksOf(url, source));
   try {
     return (await import(url)).exported;
   } finally {
-    hooks?.deregister();
+    hooks.deregister();
   }
 }
-
-type NextHook = (url: string, context: object) => unknown;
 
 /**
  * Returns hooks for Node's module loader, which serve the module `bundleUrl` from memory.
  *
- * This function may be converted to source text and run in another thread, so it must use nothing but its arguments.
- *
  * The `load` hook recognizes the module by its exact URL. The `resolve` hook therefore keeps other hooks, such as
  * OpenTelemetry's, from changing that URL.
  */
-function hooksOf(bundleUrl: string, source: string) {
+function hooksOf(bundleUrl: string, source: string): RegisterHooksOptions {
   return {
-    resolve: (url: string, context: object, next: NextHook): unknown =>
+    resolve: (url, context, next) =>
       url === bundleUrl ? { url, format: "module", shortCircuit: true } : next(url, context),
-    load: (url: string, context: object, next: NextHook): unknown =>
+    load: (url, context, next) =>
       url === bundleUrl ? { format: "module", source, shortCircuit: true } : next(url, context),
   };
 }

@@ -37,7 +37,7 @@ test("an invalid answer is refused with its reason", () => {
   assert.throws(() => check([{ shardId: 1, reason: "a\nb" }]), /printable/);
 });
 
-test("any answer is refused with a message, or names known hosts only", () => {
+test("any answer is refused with a message, or names known hosts only", async () => {
   const word = fc.constantFrom("a", "b", "c");
   const value = fc.oneof(word, fc.array(word, { maxLength: 2 }), fc.jsonValue({ maxDepth: 2 }));
   const fields = fc.dictionary(fc.constantFrom("voters", "leader", "reason", "shardId"), value, { maxKeys: 2 });
@@ -49,5 +49,5 @@ test("any answer is refused with a message, or names known hosts only", () => {
       return /^Error: .*, expected /.test(String(error));
     }
   };
-  fc.assert(fc.property(fields, holds), { seed: 1, numRuns: 1_000 });
+  await fc.assert(fc.property(fields, holds), { seed: 1, numRuns: 1_000 });
 });

@@ -134,8 +134,8 @@ test("MasterDb: results by entry, lookups, save while updating, recover", async 
   assert.equal(other.hash(), whole, "a broken snapshot leaves the state as it was");
 });
 
-test("Table: views are fixed, iteration order depends on keys only", () => {
-  fc.assert(
+test("Table: views are fixed, iteration order depends on keys only", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.integer({ min: 0, max: 3_000 }), fc.option(fc.nat())), { maxLength: 100 }),
       (writes) => {

@@ -179,7 +179,7 @@ test("a deleted parent ends its split, whose record stays until the last descend
   assert.equal(state.splits.size, 0);
 });
 
-test("in any order of commands every slot has one living shard, and a snapshot has all of it", () => {
+test("in any order of commands every slot has one living shard, and a snapshot has all of it", async () => {
   const id = fc.integer({ min: 1, max: 7 });
   const slot = fc.constantFrom(0, 1, 100, 4_096, 8_192, 12_000, KEYSPACE_SLOT_COUNT - 1, KEYSPACE_SLOT_COUNT);
   const commandsFor = (state: MasterState, shardId: number, at: number): MasterCommand[] => [
@@ -226,7 +226,7 @@ test("in any order of commands every slot has one living shard, and a snapshot h
     }
     splits += rangesOf(state).length - 1;
   };
-  fc.assert(fc.property(fc.array(fc.tuple(fc.nat(99), id, slot), { minLength: 40, maxLength: 60 }), run), {
+  await fc.assert(fc.property(fc.array(fc.tuple(fc.nat(99), id, slot), { minLength: 40, maxLength: 60 }), run), {
     seed: 1,
     numRuns: 25,
   });

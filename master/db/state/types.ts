@@ -159,16 +159,7 @@ export interface SchedulerPauseState {
  * - split: give the shard's objects to two new shards (splits.ts).
  */
 export type OperationKind =
-  | "create"
-  | "makeUp"
-  | "replace"
-  | "addNonVoting"
-  | "remove"
-  | "addWitness"
-  | "move"
-  | "promote"
-  | "recover"
-  | "split";
+  "create" | "makeUp" | "replace" | "addNonVoting" | "remove" | "addWitness" | "move" | "promote" | "recover" | "split";
 /**
  * The kinds of steps that operations consist of. `goOnAlone` recovers a shard that has lost its quorum: one surviving
  * replica continues without the other members. `freeze`, `createChildren` and `handOver` are the steps of a split.

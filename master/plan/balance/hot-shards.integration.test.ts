@@ -122,9 +122,9 @@ test("evening out the leaders does not bring a hot shard back to a slow host, al
   );
 });
 
-test("whatever the loads are, quorums stay, the busiest host gets no busier, and it ends", () => {
+test("whatever the loads are, quorums stay, the busiest host gets no busier, and it ends", async () => {
   const rates = fc.array(fc.constantFrom(0, 0, 10, 100, 1_000, 3_000, 6_000), { minLength: 12, maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(rates, (writes) => {
       const world = even(12, 5);
       for (const [i, shard] of [...world.shards.values()].entries()) shard.writesPerSecond = writes[i] ?? 0;

@@ -168,11 +168,7 @@ export type QuorumGuardObstacle =
 
 /** Why a replica that does not seem to be a member (a zombie) is not stopped or removed yet. */
 export type NonMemberReplicaKeptReason =
-  | "unconfirmed"
-  | "noLeader"
-  | "leaderUnconfirmed"
-  | "memberElsewhere"
-  | "newerMembership";
+  "unconfirmed" | "noLeader" | "leaderUnconfirmed" | "memberElsewhere" | "newerMembership";
 
 /** Why an initial member of a new shard does not count as running yet. */
 export type InitialMemberState =

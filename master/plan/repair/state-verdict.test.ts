@@ -43,9 +43,9 @@ for (const [text, kind, replicaIds] of CASES) {
   });
 }
 
-test("diverged replicas are a strict minority of the voters, and of all that replied", () => {
+test("diverged replicas are a strict minority of the voters, and of all that replied", async () => {
   const some = fc.array(fc.constantFrom("a", "b", "c", "-"), { maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(some, some, (voters, readers) => {
       const all = answers(`${voters.join("")}/${readers.join("")}`);
       const { replicaIds } = compareStateHashes(all);

@@ -45,7 +45,7 @@ test("a range is returned completely, in order, as proposed", async (t) => {
 test("the size limits the result, except for its first entry; the next query continues from there", async (t) => {
   const { host, last } = await written(t, 10);
   const seen: number[] = [];
-  for (let next = 1; next <= last; ) {
+  for (let next = 1; next <= last;) {
     const { code: result, entries } = await host.queryRaftLog(SHARD, next, last + 1, 250);
     assert.equal(result, "completed");
     assert.ok(entries.length >= 1 && entries.reduce((sum, { cmd }) => sum + cmd.length, 0) <= 250);

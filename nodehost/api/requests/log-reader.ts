@@ -109,7 +109,7 @@ export class LogReader {
   async *follow(firstIndex: Index, options: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Entry, void, undefined> {
     SIGNAL_OPTIONS.check("follow", options);
     const { env, rttMs = DEFAULT_RTT_MS } = this.#context;
-    for (let next = firstIndex; ; ) {
+    for (let next = firstIndex; ;) {
       const { firstIndex: first, lastIndex } = this.range();
       const last = Math.min(lastIndex, Math.max(first, this.#replica.rsm.applied + 1));
       if (next >= last) {

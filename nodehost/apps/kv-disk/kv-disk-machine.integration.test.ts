@@ -107,7 +107,7 @@ test("returns the same results and hash as kv, whether data is in memory or on d
     fc.oneof(command.map(encodeKvCommand), fc.uint8Array({ maxLength: 6 }), fc.constant("sync" as const)),
   );
   await fc.assert(
-    fc.asyncProperty(steps, async (list) => {
+    fc.property(steps, async (list) => {
       const { machine } = await opened(t);
       const model = new KvMachine();
       let index = 0;

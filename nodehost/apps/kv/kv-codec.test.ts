@@ -50,9 +50,9 @@ test("golden bytes", () => {
   assert.equal(Buffer.from(encodeKvQuery({ op: "hash" })).toString("hex"), "03");
 });
 
-test("commands, queries and answers survive encoding and decoding", () => {
-  fc.assert(fc.property(command, (c) => assert.deepEqual(plain(decodeKvCommand(encodeKvCommand(c))), plain(c))));
-  fc.assert(
+test("commands, queries and answers survive encoding and decoding", async () => {
+  await fc.assert(fc.property(command, (c) => assert.deepEqual(plain(decodeKvCommand(encodeKvCommand(c))), plain(c))));
+  await fc.assert(
     fc.property(bytes, (b) => {
       assert.deepEqual(decodeKvQuery(encodeKvQuery({ op: "get", key: b })), { op: "get", key: b });
       assert.deepEqual(decodeKvQuery(encodeKvQuery({ op: "count", prefix: b })), { op: "count", prefix: b });
@@ -63,9 +63,9 @@ test("commands, queries and answers survive encoding and decoding", () => {
   assert.equal(decodeKvNumber(encodeKvNumber(2 ** 40 + 3)), 2 ** 40 + 3);
 });
 
-test("decoders never throw on arbitrary bytes, and valid ones encode to the same bytes", () => {
+test("decoders never throw on arbitrary bytes, and valid ones encode to the same bytes", async () => {
   const noise = fc.uint8Array({ maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(
         noise,

@@ -143,13 +143,13 @@ test("append never grows a value beyond the limit", () => {
   assert.equal(kv.cas("big", "no", "").data, undefined, "a refusal does not carry a big value");
 });
 
-test("P39: the hash depends only on the pairs, not on their history", () => {
+test("P39: the hash depends only on the pairs, not on their history", async () => {
   const action = fc.record({
     op: fc.nat(3),
     key: fc.constantFrom("a", "b", "ab", ""),
     value: fc.constantFrom("", "x", "xy", "y"),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 30 }), (actions) => {
       const kv = new Client();
       const model = new Map<string, string>();
@@ -209,38 +209,34 @@ test("passes the state machine conformance check", async () => {
 test("a snapshot has the state of the moment it was prepared, whatever happens between two slices", async () => {
   const step = fc.record({ op: fc.nat(2), key: fc.nat(11), value: fc.nat(99) });
   await fc.assert(
-    fc.asyncProperty(
-      fc.array(fc.nat(11), { maxLength: 12 }),
-      fc.array(step, { maxLength: 60 }),
-      async (initial, steps) => {
-        const store = new KvStore();
-        const change = ({ op, key, value }: { op: number; key: number; value: number }): void => {
-          if (op === 0) store.set(`k${key}`, `v${value}`, encodeKvText(`v${value}`));
-          else if (op === 1) store.delete(`k${key}`);
-          else store.append(`k${key}`, "+", encodeKvText("+"));
-        };
-        for (const key of initial) change({ op: 0, key, value: 0 });
-        const before = new Map([...store.keys()].map((key) => [key, store.get(key)?.value]));
-        const view = store.openView();
-        assert.equal(view.hash, store.hash());
-        const seen = new Map<string, string>();
-        let next = 0;
-        const some = (): void => {
-          for (const end = Math.min(steps.length, next + 3); next < end; next++)
-            change(steps[next] ?? { op: 0, key: 0, value: 0 });
-        };
-        some();
-        for (const pair of view.pairs()) {
-          if (pair !== undefined) {
-            assert.ok(!seen.has(pair.key), `${pair.key} twice`);
-            seen.set(pair.key, pair.value);
-          }
-          some();
+    fc.property(fc.array(fc.nat(11), { maxLength: 12 }), fc.array(step, { maxLength: 60 }), async (initial, steps) => {
+      const store = new KvStore();
+      const change = ({ op, key, value }: { op: number; key: number; value: number }): void => {
+        if (op === 0) store.set(`k${key}`, `v${value}`, encodeKvText(`v${value}`));
+        else if (op === 1) store.delete(`k${key}`);
+        else store.append(`k${key}`, "+", encodeKvText("+"));
+      };
+      for (const key of initial) change({ op: 0, key, value: 0 });
+      const before = new Map([...store.keys()].map((key) => [key, store.get(key)?.value]));
+      const view = store.openView();
+      assert.equal(view.hash, store.hash());
+      const seen = new Map<string, string>();
+      let next = 0;
+      const some = (): void => {
+        for (const end = Math.min(steps.length, next + 3); next < end; next++)
+          change(steps[next] ?? { op: 0, key: 0, value: 0 });
+      };
+      some();
+      for (const pair of view.pairs()) {
+        if (pair !== undefined) {
+          assert.ok(!seen.has(pair.key), `${pair.key} twice`);
+          seen.set(pair.key, pair.value);
         }
-        assert.deepEqual(seen, before);
-        store.closeView(view);
-      },
-    ),
+        some();
+      }
+      assert.deepEqual(seen, before);
+      store.closeView(view);
+    }),
     { numRuns: 500 },
   );
 });

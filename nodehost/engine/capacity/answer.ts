@@ -70,8 +70,7 @@ export type CapacityShortage = keyof typeof CAPACITY_SHORTAGE_POLICIES;
 
 /** Which writes are accepted. `shortage` names the row of `CAPACITY_SHORTAGE_POLICIES` that restricts them. */
 type Verdict =
-  | { readonly accepts: "all" }
-  | { readonly accepts: "deletions" | "nothing"; readonly shortage: CapacityShortage };
+  { readonly accepts: "all" } | { readonly accepts: "deletions" | "nothing"; readonly shortage: CapacityShortage };
 
 /**
  * The decision for one replica: which writes it accepts, whether it transfers its leadership, and whether it takes

@@ -99,7 +99,7 @@ test("a partial drop of a batch is not reported as a drop of the whole", () => {
   assert.equal(requests[1]?.outcome?.error?.outcome, "unknown");
 });
 
-test("property: every proposal settles exactly once, for any order of events", () => {
+test("property: every proposal settles exactly once, for any order of events", async () => {
   const step = fc.oneof(
     fc.record({ do: fc.constant("add" as const), count: fc.integer({ min: 1, max: 4 }), forMs: fc.nat(50) }),
     fc.record({ do: fc.constant("arrive" as const), at: fc.nat(60) }),
@@ -109,7 +109,7 @@ test("property: every proposal settles exactly once, for any order of events", (
     fc.record({ do: fc.constant("wait" as const), ms: fc.nat(20) }),
     fc.record({ do: fc.constant("failAll" as const) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const pending = new PendingProposals();
       const requests: RequestState[] = [];
@@ -232,7 +232,7 @@ test("an unanswered batch is repeated under a new key, and a late answer to the 
   assert.equal(request.outcome?.code, "completed");
 });
 
-test("property: every read settles exactly once, and the reported size is right", () => {
+test("property: every read settles exactly once, and the reported size is right", async () => {
   const step = fc.oneof(
     fc.record({ do: fc.constant("add" as const), forMs: fc.nat(60) }),
     fc.record({ do: fc.constant("take" as const) }),
@@ -242,7 +242,7 @@ test("property: every read settles exactly once, and the reported size is right"
     fc.record({ do: fc.constant("abort" as const), at: fc.nat(30) }),
     fc.record({ do: fc.constant("wait" as const), ms: fc.nat(30) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const pending = new PendingReads(RETRY_MS);
       const requests: RequestState[] = [];

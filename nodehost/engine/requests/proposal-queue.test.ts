@@ -102,9 +102,9 @@ test("a block stays within its limits of entries and bytes", () => {
   for (const body of large) assert.ok(body.bytes.length <= LIMITS.blockBytesMax);
 });
 
-test("property: every command of an open request is proposed once, with its sequence, contiguous per block", () => {
+test("property: every command of an open request is proposed once, with its sequence, contiguous per block", async () => {
   const given = fc.record({ count: fc.integer({ min: 1, max: 5 }), config: fc.boolean(), aborted: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(given, { maxLength: 20 }), (list) => {
       const proposals = list.map((g) => (g.config ? { ...g, count: 1 } : g));
       const expected: number[] = [];

@@ -214,7 +214,7 @@ export class DataChecker {
   ): Value | undefined {
     const value = this.#try(place, from > to ? "newer" : "migrate", () => convert(old, from, to));
     if (value === undefined) return undefined;
-    if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs; );
+    if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs;);
     try {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#fail(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");

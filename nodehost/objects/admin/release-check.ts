@@ -119,7 +119,7 @@ export class ReleaseCheck {
    * shard's snapshot from the start, because the check may need several passes. Throws MalformedError.
    */
   async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
-    for (let first: number | undefined = 0; first !== undefined && !this.#hangs; ) {
+    for (let first: number | undefined = 0; first !== undefined && !this.#hangs;) {
       const owners: Owners = new Owners(first, this.#options.ownersBytes ?? OWNERS_BYTES);
       try {
         await this.#pass(payload(), owners, first === 0);

@@ -203,7 +203,7 @@ export class ObjectReads {
     const options = await this.#deps.splitCalls.wait("keys", given);
     if (!canRunInShardState("keys", this.#replica.machine)) throw frozenOrRetiredShardError(this.#replica);
     const all: string[] = [];
-    for (let after = first; ; ) {
+    for (let after = first; ;) {
       const range = { type, after, limit: Math.min(limit, LIMITS.objectListMax) - all.length };
       const page = (machine: BaseObjectMachine) => readKeyPage(machine, range, this.leftOut("keys", type));
       const { keys, next } = await this.read("keys", options, page);
@@ -225,7 +225,7 @@ export class ObjectReads {
     const query = (key: string): ObjectAnswer =>
       this.#query("find", admission.admit({ type, key, name: name ?? "", args: ENCODED_EMPTY_ARGUMENTS, caller }));
     const answerOf = name === undefined ? undefined : query;
-    for (let request = first; ; ) {
+    for (let request = first; ;) {
       const answer = await this.read("find", options, (machine) => {
         const page = readFindPage(machine, definition, request, {
           answerOf,

@@ -180,7 +180,7 @@ test("JSON takes a time with a zone, and none that it would have to guess or alt
     assert.deepEqual(valueFromJson(valueToJson(lookalike), "line"), lookalike);
 });
 
-test("damaged bytes and texts give a valid Date or an error", () => {
+test("damaged bytes and texts give a valid Date or an error", async () => {
   const isValid = (value: unknown) => value instanceof Date && !Number.isNaN(value.getTime());
   const [tag = 0] = encodeValue(AT, "");
   const bytes = fc.property(fc.nat(19), fc.uint8Array({ maxLength: 9 }), (second, rest) => {
@@ -190,7 +190,7 @@ test("damaged bytes and texts give a valid Date or an error", () => {
       return error instanceof MalformedError;
     }
   });
-  fc.assert(bytes, { seed: 1, numRuns: 2_000 });
+  await fc.assert(bytes, { seed: 1, numRuns: 2_000 });
   assert.throws(() => decodeValue(Uint8Array.of(tag, ...encodeValue(8.64e15 + 1, ""))), MalformedError);
   const texts = fc.property(
     fc.date({ noInvalidDate: true }),
@@ -205,7 +205,7 @@ test("damaged bytes and texts give a valid Date or an error", () => {
       }
     },
   );
-  fc.assert(texts, { seed: 1, numRuns: 2_000 });
+  await fc.assert(texts, { seed: 1, numRuns: 2_000 });
 });
 
 test("an initial or migrated state with a Date is read and stored", async () => {

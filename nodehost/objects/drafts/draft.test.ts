@@ -102,9 +102,9 @@ function run(state: PlainObjectOrArray, steps: readonly [string, number][]): voi
   for (const [name, n] of steps) STEPS[name]?.(state as State, n);
 }
 
-test("a draft leads to the state that the same command gives on a plain object", () => {
+test("a draft leads to the state that the same command gives on a plain object", async () => {
   const command = fc.array(fc.tuple(fc.constantFrom(...Object.keys(STEPS)), fc.nat(50)), { maxLength: 6 });
-  void fc.assert(
+  void (await fc.assert(
     fc.property(fc.array(command, { minLength: 1, maxLength: 5 }), (commands) => {
       const plain = initial();
       let state: PlainObjectOrArray = initial();
@@ -120,7 +120,7 @@ test("a draft leads to the state that the same command gives on a plain object",
       }
     }),
     { numRuns: volume(2_000, 100_000) },
-  );
+  ));
 });
 
 test("null, an object or a collection takes the place of undefined", () => {

@@ -159,7 +159,7 @@ test("on disk the list is the same after each start, and a repeated report is li
   assert.deepEqual(counts, [1, 1, 2, 1, 2]);
 });
 
-test("damaged entries do not make the machine throw", () => {
+test("damaged entries do not make the machine throw", async () => {
   const machine = new ObjectMachine(1, new Map());
   machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(4) }]);
   const report = { id: 1, attempt: 1, givenUp: { timeMs: 1, reason: "", error: "" } };
@@ -169,5 +169,5 @@ test("damaged entries do not make the machine throw", () => {
   ];
   const applies = (head: Uint8Array, rest: Uint8Array) =>
     machine.update([{ index: machine.index + 1, cmd: Buffer.concat([head, rest]) }]).length === 1;
-  fc.assert(fc.property(fc.constantFrom(...heads), fc.uint8Array(), applies), { seed: 1, numRuns: 500 });
+  await fc.assert(fc.property(fc.constantFrom(...heads), fc.uint8Array(), applies), { seed: 1, numRuns: 500 });
 });

@@ -209,7 +209,7 @@ test("at a limit the connection that has waited longest is closed, and none with
   assert.deepEqual(closed, ["first", "idle", "second", "watch"]);
 });
 
-test("every key arrives as it was sent, with or without percent-encoding", () => {
+test("every key arrives as it was sent, with or without percent-encoding", async () => {
   const property = fc.property(fc.string({ unit: "binary" }), fc.boolean(), fc.boolean(), (key, isRaw, isWhole) => {
     const sent = isRaw
       ? Buffer.from(key.replace(/[%/?]/g, encodeURIComponent)).toString("latin1")
@@ -218,5 +218,5 @@ test("every key arrives as it was sent, with or without percent-encoding", () =>
     const { host, path, search } = parseRequestTarget({ url, headers: { host: "b" } });
     assert.deepEqual([host, decodeURIComponent(path), search], [isWhole ? "a" : "b", `/${key}`, "x?"]);
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });

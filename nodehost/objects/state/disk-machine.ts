@@ -257,7 +257,7 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
   }
 
   async sync(): Promise<void> {
-    for (const wanted = this.index; this.#durableIndex < wanted; ) await this.#write();
+    for (const wanted = this.index; this.#durableIndex < wanted;) await this.#write();
   }
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {

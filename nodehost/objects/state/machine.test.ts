@@ -186,7 +186,7 @@ test("damaged entries never stop a replica, and leave a state that snapshots hol
     );
     assert.deepEqual(await checkStateMachine(objectApp("t", []), damaged), [], `round ${round}`);
   }
-  for (const [round, insert] of fc.sample(runInserter, { seed: 1, numRuns: 100 }).entries()) {
+  for (const [round, insert] of (await fc.sample(runInserter, { seed: 1, numRuns: 100 })).entries()) {
     const damaged = good.commands.map((cmd) => (cmd[1] === EntryKind.Level || random.int(3) > 0 ? cmd : insert(cmd)));
     assert.deepEqual(await checkStateMachine(objectApp("t", []), damaged), [], `run ${round}`);
   }

@@ -40,7 +40,7 @@ export class KeyGaps {
     const bound = range.reverse === true ? range.to : (range.from ?? "");
     let start = bound === undefined ? undefined : (this.#touching(bound) ?? { from: bound, to: bound });
     let run: Gap | undefined;
-    for (let rest: KeyRange | undefined = start ? behind(start, range) : range; rest !== undefined; ) {
+    for (let rest: KeyRange | undefined = start ? behind(start, range) : range; rest !== undefined;) {
       const keys = source.read(rest);
       rest = undefined;
       for (const key of keys) {

@@ -495,7 +495,7 @@ class PrefixView<Value> {
 
   *entries(): Generator<TableEntry<Uint8Array>> {
     for (const page of this.#pages) {
-      for (const reader = new PageReader(page); reader.next(); )
+      for (const reader = new PageReader(page); reader.next();)
         yield { prefix: this.#prefix, key: reader.key, value: this.#valueAt(reader) };
     }
     yield* this.#unpagedEntries();

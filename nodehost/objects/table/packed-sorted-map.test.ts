@@ -14,7 +14,7 @@ const hexOf = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toS
 
 function* entriesOf(view: Iterable<Page>): Generator<[string, string | undefined]> {
   for (const page of view) {
-    for (const reader = new PageReader(page); reader.next(); ) yield [reader.key, hexOf(reader.value())];
+    for (const reader = new PageReader(page); reader.next();) yield [reader.key, hexOf(reader.value())];
   }
 }
 

@@ -297,7 +297,7 @@ export class PagesView implements Iterable<Page> {
     assert(!this.#wasRead, "a view is read twice");
     this.#wasRead = true;
     const slab = Buffer.allocUnsafe(PAGE_BYTES);
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       const from = defined(this.#from, "a view is read after it was closed");
       const { page, from: bound, to: pageEnd } = this.#map.pageOf(from);
       const changed = takeFirstKeys(this.#saved.keys({ from, to: pageEnd }), MERGED_ENTRIES_MAX + 1);

@@ -220,7 +220,7 @@ export class TaskScheduler {
     // expirer has a large backlog, so that it gets newly expired objects only as fast as it processes them.
     const timedMs = this.#deps.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
-    for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
+    for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count;) {
       const timer = firstDueMs(timed) <= timedMs ? timed.first : undefined;
       const other = firstDueMs(arrived) <= now ? arrived.first : undefined;
       const isTimersTurn =

@@ -40,7 +40,7 @@ function entries(first: number, terms: readonly number[], isChange: IsChange): E
 /** The entries of `terms` from index `first` on. With `joined`, adjacent entries of one term share a block. */
 function blocksOf(terms: readonly number[], first: number, how: { joined: boolean; isChange: IsChange }): EntryBlock[] {
   const blocks: EntryBlock[] = [];
-  for (let from = first - 1; from < terms.length; ) {
+  for (let from = first - 1; from < terms.length;) {
     let end = from + 1;
     while (how.joined && end < terms.length && terms[end] === terms[from]) end += 1;
     blocks.push(entries(from + 1, terms.slice(from, end), how.isChange));

@@ -36,7 +36,7 @@ function logOf(terms: readonly number[], more: Partial<RaftLogStartState> = {}):
 /** One block per run of equal terms; `terms[i]` is the term of index i + 1. */
 function grouped(terms: readonly number[], from = 1): EntryBlock[] {
   const blocks: EntryBlock[] = [];
-  for (let i = from - 1; i < terms.length; ) {
+  for (let i = from - 1; i < terms.length;) {
     let end = i;
     while (end < terms.length && terms[end] === terms[i]) end += 1;
     blocks.push(block(i + 1, terms[i] ?? 0, end - i));

@@ -46,7 +46,7 @@ export class SimFile {
 
   read(target: Uint8Array, position: number): number {
     const end = Math.min(this.size, position + target.length);
-    for (let at = position; at < end; ) {
+    for (let at = position; at < end;) {
       const number = Math.floor(at / SIM_BLOCK_BYTES);
       const within = at - number * SIM_BLOCK_BYTES;
       const count = Math.min(SIM_BLOCK_BYTES - within, end - at);
@@ -66,7 +66,7 @@ export class SimFile {
     // A block's content is never modified in place. So if this write fills blocks completely, those blocks can all be
     // views of one copy of `bytes`.
     const copy = new Uint8Array(bytes);
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const number = Math.floor((position + at) / SIM_BLOCK_BYTES);
       const within = position + at - number * SIM_BLOCK_BYTES;
       const count = Math.min(SIM_BLOCK_BYTES - within, bytes.length - at);

@@ -165,7 +165,7 @@ export async function dumpLogDb(db: LogDb): Promise<string> {
       continue;
     }
     const texts: string[] = [];
-    for (let next = r.first; next <= r.last; ) {
+    for (let next = r.first; next <= r.last;) {
       for (const block of await db.read(key, next, r.last, 10_000)) {
         for (const entry of entriesOf(block)) {
           if (entry.index !== next || db.term(key, next) !== entry.term) throw new Error(`read ${entry.index}`);

@@ -146,7 +146,7 @@ function steadyHost() {
     forMs: number,
     { timeoutMs = 1_000, isStalled = false, isRetry = false } = {},
   ): number => {
-    for (const endMs = nowMs + forMs; nowMs < endMs; ) {
+    for (const endMs = nowMs + forMs; nowMs < endMs;) {
       const served = isStalled ? undefined : sent.shift();
       if (served !== undefined) queue.answered(served);
       queue.advance(++nowMs);

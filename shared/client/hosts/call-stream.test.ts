@@ -59,7 +59,7 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
         () => `timeout at ${nowMs}`,
       ),
     async pass(ms: number): Promise<void> {
-      for (const endMs = nowMs + ms; nowMs < endMs; ) {
+      for (const endMs = nowMs + ms; nowMs < endMs;) {
         await nextTurn();
         nowMs += 50;
         t.mock.timers.tick(50);

@@ -66,7 +66,7 @@ async function selectedShards(
 ): Promise<readonly ManagedShard[]> {
   const pattern = named === undefined ? undefined : patternOf(named);
   const found: ManagedShard[] = [];
-  for (let afterShardId = 0; ; ) {
+  for (let afterShardId = 0; ;) {
     const page = await ask(MASTER_SERVICE.listShards, { afterShardId });
     for (const wire of page.shards) {
       const shard = shardFromWire(wire);

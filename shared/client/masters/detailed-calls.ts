@@ -102,7 +102,7 @@ export class DetailedMasterCalls {
     const ask = this.#link.ask(options, MASTER_OPTIONS.shards);
     const [hostId = ""] = options?.host === undefined ? [] : await lookUpHostIds(ask, [options.host]);
     const shards: ManagedShard[] = [];
-    for (let afterShardId = 0; ; ) {
+    for (let afterShardId = 0; ;) {
       const request = { unhealthyOnly: options?.unhealthy === true, hostId, afterShardId };
       const page = await ask(MASTER_SERVICE.listShards, request);
       for (const shard of page.shards) shards.push(shardFromWire(shard));

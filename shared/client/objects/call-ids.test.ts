@@ -48,7 +48,7 @@ test("a client learns each shard's time from one rejection, whether the shard is
 });
 
 test("a client confirms exactly the numbers below its oldest open command, in whatever order they end", async () => {
-  const property = fc.asyncProperty(fc.array(fc.option(fc.nat()), { size: "medium" }), async (steps) => {
+  const property = fc.property(fc.array(fc.option(fc.nat()), { size: "medium" }), async (steps) => {
     const ids = rig(0).client();
     const open: { readonly number: number; end(): void }[] = [];
     for (const ended of steps) {

@@ -30,7 +30,7 @@ const HIGHEST = "\uffff";
 
 /** True if the object with this key exists. It finds that out by listing keys, starting just before `key`. */
 export async function objectExistsByListingKeys(key: string, list: List): Promise<boolean> {
-  for (let after = before(key); ; ) {
+  for (let after = before(key); ;) {
     const keys = await list({ limit: PAGE_KEYS, ...(after === "" ? {} : { after }) });
     const reached = keys.find((listed) => listed >= key);
     if (reached !== undefined || keys.length < PAGE_KEYS) return reached === key;

@@ -165,7 +165,7 @@ export class FeedReader {
     try {
       if (reasons.some((reason) => reason?.aborted)) return;
       let caughtUpAt: string | undefined;
-      for (let isDue = false; !signal.aborted; ) {
+      for (let isDue = false; !signal.aborted;) {
         const startMs = this.#port.now();
         const batch = await this.#read();
         const isIdle = batch.cursor === caughtUpAt;

@@ -89,7 +89,7 @@ export class ImportHold {
     const releasePage = async (shardId: ShardId, after: ObjectName | undefined) => {
       const held = await operate(shardId, "heldObjects", { after });
       const own = held.filter(isOwn);
-      for (let objects: readonly ObjectName[] = own; objects.length > 0; ) {
+      for (let objects: readonly ObjectName[] = own; objects.length > 0;) {
         noted ??= this.#note(WRITTEN + checksum);
         await noted;
         objects = await operate(shardId, "releaseObjects", { objects });

@@ -109,7 +109,7 @@ export class ObjectShardClient implements KeyLocator {
     const signal = options?.signal;
     const isLeft = (): boolean => signal?.aborted === true;
     let last: Uint8Array | undefined;
-    for (let current = shardId; !isLeft(); ) {
+    for (let current = shardId; !isLeft();) {
       const watch = { key, shardId: current, stop: new AbortController() };
       const unregister = this.#register(watch, signal);
       const limit = { ...options, signal: watch.stop.signal };

@@ -95,7 +95,7 @@ test("a reader may restart at any batch of a backlog, while the objects keep cha
     let after = (await mirror.catchUp(objects.recordChanges())).at(-1);
     await objects.import([shelfRecord("0", 100)]);
     for (let steps = 0; steps < 80; steps++) await step();
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       for await (const { changes, cursor, caughtUp } of objects.recordChanges({ after })) {
         mirror.apply(changes);
         [after, isDone] = [cursor, caughtUp];

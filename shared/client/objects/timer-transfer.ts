@@ -42,7 +42,7 @@ export async function* exportTimerRecords(
   shardId: ShardId,
   { type, key, timers = [], hasMoreTimers }: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
-  for (let page: TimerPage = { timers, hasMore: hasMoreTimers === true }; page.hasMore; ) {
+  for (let page: TimerPage = { timers, hasMore: hasMoreTimers === true }; page.hasMore;) {
     page = await operate(shardId, "timers", { type, key, after: page.timers.at(-1)?.name, withStamps: true });
     if (page.timers.length > 0) yield { type, key, ...decodeTimerFields(page.timers) };
   }

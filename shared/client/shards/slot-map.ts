@@ -224,7 +224,7 @@ export class SlotMap {
     { firstSlot = 0, lastSlot = KEYSPACE_SLOT_COUNT - 1 } = {},
   ): ShardId[] | undefined {
     const shardIds: ShardId[] = [];
-    for (let slot = firstSlot; slot <= lastSlot; ) {
+    for (let slot = firstSlot; slot <= lastSlot;) {
       const shardId = slots?.at(slot) ?? 0;
       const range = this.#ranges.get(shardId);
       if (range?.firstSlot !== slot || range.lastSlot > lastSlot) return undefined;

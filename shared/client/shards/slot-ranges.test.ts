@@ -8,9 +8,9 @@ import { SlotRanges } from "./slot-ranges.js";
 const SLOTS = [0, 1, 2, 3, 100, 101, 8_191, 8_192, KEYSPACE_SLOT_COUNT - 2, KEYSPACE_SLOT_COUNT - 1];
 const slot = fc.constantFrom(...SLOTS);
 
-test("any sequence of assignments gives the same shards as an array", () => {
+test("any sequence of assignments gives the same shards as an array", async () => {
   const assignments = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), slot, slot), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(assignments, slot, slot, (steps, a, b) => {
       const [ranges, model] = [new SlotRanges(), new Uint8Array(KEYSPACE_SLOT_COUNT)];
       for (const [shardId, x, y] of steps) {

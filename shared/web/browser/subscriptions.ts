@@ -105,7 +105,7 @@ export class BrowserSubscriptions {
       this.#link.flush();
     }
     try {
-      for (let last: Answer | undefined; !hasLeft(); ) {
+      for (let last: Answer | undefined; !hasLeft();) {
         const reply = subscription.inbox.shift();
         if (reply?.kind === "rows") {
           const position = { born: reply.born, after: reply.upTo };

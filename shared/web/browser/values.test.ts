@@ -27,7 +27,7 @@ function bytesOrCode(write: () => Uint8Array): unknown {
   }
 }
 
-test("the browser codec writes the same bytes as a host, rejects the same values, and reads what a host writes", () => {
+test("the browser codec writes the same bytes as a host, rejects the same values, and reads what a host writes", async () => {
   let accepted = 0;
   const property = fc.property(anything, (value) => {
     const expected = bytesOrCode(() => encodeValue(value, "value"));
@@ -40,7 +40,7 @@ test("the browser codec writes the same bytes as a host, rejects the same values
     const stored = encodeWith(value, "value", EXACT_ENCODING);
     assert.deepEqual(decodeBrowserValue(stored), decodeValue(stored));
   });
-  fc.assert(property, { seed: 1, numRuns: 2_000 });
+  await fc.assert(property, { seed: 1, numRuns: 2_000 });
   assert.ok(accepted > 300, `${accepted} values were accepted`);
 });
 
@@ -56,7 +56,7 @@ test("values from another realm are encoded, and cycles, classes and deep values
   }
 });
 
-test("the browser codec rejects the integers that a host rejects, and reads the others alike, even with a long run of one byte", () => {
+test("the browser codec rejects the integers that a host rejects, and reads the others alike, even with a long run of one byte", async () => {
   const valueOrRefusal = (read: () => unknown): unknown => {
     try {
       return read();
@@ -73,5 +73,5 @@ test("the browser codec rejects the integers that a host rejects, and reads the 
       valueOrRefusal(() => new ValueReader(bytes).value()),
     );
   });
-  fc.assert(property, { seed: 1, numRuns: 1_000 });
+  await fc.assert(property, { seed: 1, numRuns: 1_000 });
 });

@@ -231,7 +231,7 @@ test("text, and arguments that are no list, are malformed", async (t) => {
   await eventually("both are cut off", () => stats.cutOff.malformed === 2);
 });
 
-test("fuzz: any bytes are a request that can be checked, or malformed", () => {
+test("fuzz: any bytes are a request that can be checked, or malformed", async () => {
   const target = { id: 1, type: "room", key: "a", name: "count" };
   const valid = [
     { kind: "call", ...target, args: NO_ARGUMENTS, page: "p", latestMs: 9, confirmed: 0, timeoutMs: 5 },
@@ -273,6 +273,6 @@ test("fuzz: any bytes are a request that can be checked, or malformed", () => {
       seen.add(error.constructor.name);
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 5_000 });
+  await fc.assert(property, { seed: 1, numRuns: 5_000 });
   assert.deepEqual([...seen].sort(), ["MalformedError", "PublicError", "accepted"]);
 });

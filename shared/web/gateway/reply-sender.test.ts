@@ -80,7 +80,7 @@ for (const [kbits, roundTripMs, overtakesMs] of [
   });
 }
 
-test("replies of any size arrive whole, and in the order of their lane", () => {
+test("replies of any size arrive whole, and in the order of their lane", async () => {
   const size = fc.oneof(fc.nat(200), fc.integer({ min: 16_300, max: 16_400 }), fc.nat(100_000));
   const property = fc.property(fc.array(fc.tuple(fc.boolean(), size), { maxLength: 12 }), (replies) => {
     const { sender, arrived, runUntil } = linkOf(1e6, 20);
@@ -94,7 +94,7 @@ test("replies of any size arrive whole, and in the order of their lane", () => {
     for (const lane of [0, 1]) assert.deepEqual(laneOf(arrived, lane), laneOf(all, lane));
     assert.equal(sender.answerBytes, 0);
   });
-  fc.assert(property, { seed: 1, numRuns: 100 });
+  await fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
 test("a client that sends a large call is not silent, unless it never reads", () => {

@@ -48,7 +48,7 @@ export class GatewayWatches {
     outlet.authorizeAgain = () => dropUpstream(shared);
     dropUpstream(shared);
     try {
-      for (let sent: ObjectAnswer | undefined; outlet.isOpen; ) {
+      for (let sent: ObjectAnswer | undefined; outlet.isOpen;) {
         if (shared.upstream === undefined) void this.#read(shared, caller, { type, key, name, args });
         const { newest } = shared;
         if (newest !== undefined && "error" in newest) throw newest.error;

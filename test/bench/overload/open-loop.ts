@@ -29,7 +29,7 @@ export class OpenLoop {
   async offer(perSecond: number, durationMs: number, call: Call): Promise<Period> {
     const period: Period = { durationMs, sent: 0, completed: 0, successMs: [], rejectionMs: [], errors: {}, rssMiB: 0 };
     const [startMs, succeededBefore] = [performance.now(), this.#succeeded];
-    for (let dueMs = startMs, nowMs = startMs; nowMs < startMs + durationMs; ) {
+    for (let dueMs = startMs, nowMs = startMs; nowMs < startMs + durationMs;) {
       await sleep(1);
       nowMs = performance.now();
       for (dueMs = Math.max(dueMs, nowMs - BACKLOG_MAX_MS); dueMs < nowMs; dueMs += 1_000 / perSecond) {

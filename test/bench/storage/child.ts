@@ -6,8 +6,7 @@ import { fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 
 type FromChild =
-  | { readonly kind: "progress"; readonly done: number }
-  | { readonly kind: "result"; readonly result: unknown };
+  { readonly kind: "progress"; readonly done: number } | { readonly kind: "result"; readonly result: unknown };
 
 export interface ChildRun {
   /** A file in this folder, with the ending .js. */

@@ -60,7 +60,7 @@ export class StateFile implements OnDiskStateMachine {
     new DataView(head.buffer).setFloat64(0, Number(prepared));
     await sink.write(head);
     const chunk = new Uint8Array(CHUNK_BYTES);
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       signal.throwIfAborted();
       const { bytesRead = 0 } = (await this.#state?.read(chunk, 0, CHUNK_BYTES, at)) ?? {};
       if (bytesRead === 0) return;

@@ -188,7 +188,7 @@ async function bareCopy(path: string, port: number, bytes: number): Promise<numb
   const socket = connect(port, "127.0.0.1");
   await once(socket, "connect");
   const startMs = performance.now();
-  for (let at = 0; at < bytes; ) {
+  for (let at = 0; at < bytes;) {
     const chunk = Buffer.allocUnsafe(CHUNK_BYTES);
     const { bytesRead } = await file.read(chunk, 0, CHUNK_BYTES, at);
     if (!socket.write(chunk.subarray(0, bytesRead))) await once(socket, "drain");

@@ -9,7 +9,7 @@ export const app: App = {
   create: () => ({
     update: () => ({ value: 0 }),
     lookup() {
-      for (const endMs = performance.now() + READ_MS; performance.now() < endMs; );
+      for (const endMs = performance.now() + READ_MS; performance.now() < endMs;);
       return "done";
     },
     async saveSnapshot() {},

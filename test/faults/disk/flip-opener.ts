@@ -68,7 +68,7 @@ async function readReplica(replica: RecoveredReplica, { logDb, paths, reported }
   }
   const hash = createHash("sha256");
   try {
-    for (let next = first; next <= last; ) {
+    for (let next = first; next <= last;) {
       for (const block of await logDb.read(replica, next, last, 1 << 20)) {
         hash.update(block.bytes);
         next = block.last + 1;

@@ -74,7 +74,7 @@ async function layoutOf(world: Machines) {
 
 export async function staysStill(world: Machines, forMs: number): Promise<true> {
   const before = await layoutOf(world);
-  for (const endMs = performance.now() + forMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + forMs; performance.now() < endMs;) {
     await pause(500);
     assert.deepEqual(await layoutOf(world), before);
   }

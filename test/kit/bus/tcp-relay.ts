@@ -119,8 +119,8 @@ export class TcpRelay {
     upstream.on("error", () => {});
     upstream.on("close", () => client.destroy());
     client.on("close", () => upstream.destroy());
-    client.on("data", (chunk) => forward(chunk, client, upstream, () => this.#frozen));
-    upstream.on("data", (chunk) => forward(chunk, upstream, client, () => this.#frozen));
+    client.on("data", (chunk: Buffer) => forward(chunk, client, upstream, () => this.#frozen));
+    upstream.on("data", (chunk: Buffer) => forward(chunk, upstream, client, () => this.#frozen));
   }
 
   #changed(): void {

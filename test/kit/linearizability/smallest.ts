@@ -17,7 +17,7 @@ const STEPS_MAX = 20_000;
 export function smallestViolation(history: readonly KvOperation[]): readonly KvOperation[] {
   let left = shortestPrefix([...history].sort((a, b) => a.callMs - b.callMs));
   for (let size = left.length; size > 0; size = size === 1 ? 0 : size >> 1) {
-    for (let before = Number.POSITIVE_INFINITY; left.length < before; ) {
+    for (let before = Number.POSITIVE_INFINITY; left.length < before;) {
       before = left.length;
       for (let end = left.length; end > 0; end -= size) {
         for (const reduce of [withoutAll, weakened]) {

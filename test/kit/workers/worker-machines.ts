@@ -23,8 +23,8 @@ function performCommand(cmd: string, gate: Int32Array): void {
   if (cmd === "wait" || cmd === "wait-exit") Atomics.wait(gate, 0, 0);
   if (cmd === "exit" || cmd === "wait-exit") process.exit(3);
   if (cmd === "stray") setInterval(() => Atomics.load(gate, 0) !== 0 && JSON.parse("stray"), 1);
-  if (cmd === "spin") for (const start = performance.now(); performance.now() - start < SPIN_MS; );
-  if (cmd === "hoard") for (const all: number[][] = []; ; ) all.push(new Array(100_000).fill(all.length));
+  if (cmd === "spin") for (const start = performance.now(); performance.now() - start < SPIN_MS;);
+  if (cmd === "hoard") for (const all: number[][] = []; ;) all.push(new Array(100_000).fill(all.length));
 }
 
 export class ListMachine implements StateMachine {

@@ -41,11 +41,7 @@ const TINY_PAGE_BOUND_MIN = 16_384;
 const OVERSHOOT_BYTES = 2_000;
 
 export type FeedSituation =
-  | "reader caught up"
-  | "reader went back"
-  | "cursor expired"
-  | "staged import"
-  | "backlog page";
+  "reader caught up" | "reader went back" | "cursor expired" | "staged import" | "backlog page";
 
 export class FeedReaders {
   readonly #objects: SimObjects;

@@ -48,7 +48,7 @@ export class SimChildren {
     this.#births.add(birth);
     const children = this.#replicasOf(birth, number);
     const create = (host: NodeHost) => this.#create(birth, children, host);
-    for (let isDone = false; !isDone && birth.fate !== "deleted"; ) isDone = await this.#onHost(number, create);
+    for (let isDone = false; !isDone && birth.fate !== "deleted";) isDone = await this.#onHost(number, create);
     while (birth.fate === "open") await this.#objects.pause(20);
     // A host with data that it does not run never becomes ready.
     const remove = async (host: NodeHost): Promise<void> => {
@@ -57,7 +57,7 @@ export class SimChildren {
         if (host.hasNodeInfo(shardId, replicaId)) await host.syncRemoveData(shardId, replicaId);
       }
     };
-    for (let isGone = false; !isGone && birth.fate === "deleted"; ) isGone = await this.#onHost(number, remove);
+    for (let isGone = false; !isGone && birth.fate === "deleted";) isGone = await this.#onHost(number, remove);
   }
 
   #replicasOf({ children }: Birth, number: number): NewChild[] {

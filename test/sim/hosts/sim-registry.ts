@@ -117,7 +117,7 @@ export class SimRegistry {
 
   async #call(call: ObjectCall, timeoutMs: number, signal: AbortSignal | undefined): Promise<ObjectAnswer> {
     const { world } = this.#objects.cluster;
-    for (const endMs = world.nowMs + timeoutMs; world.nowMs < endMs && signal?.aborted !== true; ) {
+    for (const endMs = world.nowMs + timeoutMs; world.nowMs < endMs && signal?.aborted !== true;) {
       try {
         return await this.#objects.deliver(call);
       } catch (error) {

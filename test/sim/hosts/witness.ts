@@ -50,7 +50,7 @@ export class WitnessWatch {
     const { world } = this.#cluster;
     const { address } = this.#machine;
     // A new leader refuses changes until it has committed an entry in its term.
-    for (let added = false; !added; ) {
+    for (let added = false; !added;) {
       const leader = this.#cluster.host(await this.#cluster.leader());
       const adding = leader.syncRequestAddWitness(SHARD, WITNESS_ID, address, 0);
       added = await world.until(adding.then(() => true, mayBeAskedAgain));

@@ -126,7 +126,7 @@ function framesOf({ device, dataSetId, crc32 }: Target): Frame[] {
     if (bytes === undefined) continue;
     const seed = segmentChecksumSeed(crc32, dataSetId, id, generation);
     const parser = new FrameParser(bytes, { id, generation, seed }, crc32);
-    for (let block = 0; block < parser.blockCount; ) {
+    for (let block = 0; block < parser.blockCount;) {
       const header = parser.header(block);
       const head = header?.part === FrameHeaderPlacement.Head ? header : undefined;
       if (head !== undefined) {

@@ -72,7 +72,7 @@ export class SimLog {
   slice(first: number, last: number, maxBytes: number): EntryBlock[] {
     const blocks: EntryBlock[] = [];
     let bytes = 0;
-    for (let at = first; at <= last; ) {
+    for (let at = first; at <= last;) {
       const block = this.blockAt(at);
       if (block === undefined) break;
       const end = Math.min(block.last, last);

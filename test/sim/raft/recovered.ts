@@ -21,7 +21,7 @@ function logDifference(log: SimLog, wanted: SimLog): string | undefined {
   if (log.first !== wanted.first || log.last !== wanted.last || log.precedingTerm !== wanted.precedingTerm) {
     return `entries ${rangeText(log)}, expected ${rangeText(wanted)}`;
   }
-  for (let index = log.first; index <= log.last; ) {
+  for (let index = log.first; index <= log.last;) {
     const block = log.blockAt(index);
     const expected = wanted.blockAt(index);
     if (block === undefined || expected === undefined) return `no entry ${index}`;

@@ -60,7 +60,7 @@ class Shrinker {
 
   async run(): Promise<Shrunk> {
     await this.#cutSteps();
-    for (let before = ""; before !== this.#shape() && this.#hasBudget(); ) {
+    for (let before = ""; before !== this.#shape() && this.#hasBudget();) {
       before = this.#shape();
       await this.#calmDown();
       await this.#fewerNodes();

@@ -20,7 +20,7 @@ test("every kind of work runs once at the start and then gets its share of the t
   const usedMs = new Map<JobName, number>();
   const order: JobName[] = [];
   const seeds = new Set<number>();
-  for (let totalMs = 0; totalMs < 3_600_000; ) {
+  for (let totalMs = 0; totalMs < 3_600_000;) {
     const next = soak.next();
     order.push(next.job);
     if (next.job === "core") for (let i = 0; i < next.count; i++) seeds.add(next.firstSeed + i);

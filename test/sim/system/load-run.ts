@@ -192,7 +192,7 @@ export class LoadRun extends SystemRun {
   async offer(perSecond: number, forMs: number, specOf: () => CallSpec): Promise<LoadCall[]> {
     const { world } = this.system;
     const calls: LoadCall[] = [];
-    for (const beganMs = world.nowMs; world.nowMs - beganMs < forMs; ) {
+    for (const beganMs = world.nowMs; world.nowMs - beganMs < forMs;) {
       await world.run(2 * ARRIVAL_MS * world.random.next());
       while (calls.length < ((world.nowMs - beganMs) * perSecond) / 1_000) calls.push(this.call(specOf()));
     }
@@ -262,7 +262,7 @@ export class LoadRun extends SystemRun {
 
   async #waitUntilHealthy(): Promise<void> {
     const { world, timing } = this.system;
-    for (const endMs = world.nowMs + 30 * timing.downMs; whyNotWhole(this) !== ""; ) {
+    for (const endMs = world.nowMs + 30 * timing.downMs; whyNotWhole(this) !== "";) {
       assert.ok(world.nowMs < endMs, whyNotWhole(this));
       await world.run(timing.reportIntervalMs);
     }

@@ -57,7 +57,7 @@ class Scenario extends SystemRun {
   /** Waits like `world.when`, and fails with the first violated invariant. */
   async when(what: string, isDone: () => boolean, limitMs = 100_000): Promise<void> {
     const { world } = this.system;
-    for (const endMs = world.nowMs + limitMs; !isDone() && world.nowMs < endMs; ) await world.run(50);
+    for (const endMs = world.nowMs + limitMs; !isDone() && world.nowMs < endMs;) await world.run(50);
     const { problem, log } = this.result();
     assert.equal(problem, "", log.slice(-40).join("\n"));
     assert.ok(isDone(), `${what}\n${log.slice(-40).join("\n")}`);

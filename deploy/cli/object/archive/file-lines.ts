@@ -7,7 +7,7 @@ const LINE_FEED = 10;
 /** Yields each line with its line feed. If the file was truncated, the last line has no line feed. */
 export function* readFileLines(file: number): Generator<Buffer, undefined> {
   let begun: Buffer[] = [];
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
     const chunk = buffer.subarray(0, readSync(file, buffer, 0, CHUNK_BYTES, position));
     if (chunk.length === 0) break;

@@ -113,7 +113,7 @@ test("changes of the entries of a Map and a Set are patched", () => {
   assert.ok(compare(CURRENT, state, [changesOf(state, change, FEATURE_LEVEL_MAX)]));
 });
 
-test("arbitrary bytes are patched only if decoding accepts them too", () => {
+test("arbitrary bytes are patched only if decoding accepts them too", async () => {
   const state = { a: [1, { b: 2 }], c: "text", d: new Map([[1, 2]]) };
   const encode = (tree: unknown) => latin1Of(CURRENT.encodeWith(tree, "state", CURRENT.EXACT_ENCODING));
   const outcomeOf = (run: () => unknown): unknown => {
@@ -128,7 +128,7 @@ test("arbitrary bytes are patched only if decoding accepts them too", () => {
     const decoded = outcomeOf(() => encode(CURRENT.readChanges(state, new ValueReader(bytes))));
     assert.equal(patched ?? decoded, decoded);
   });
-  fc.assert(property, { numRuns: volume(3_000, 100_000) });
+  await fc.assert(property, { numRuns: volume(3_000, 100_000) });
 });
 
 test("a stored state stays encoded until it is read or weighed, with the same hash and weight", () => {

@@ -35,7 +35,7 @@ function decodeFrame(content: Uint8Array): unknown {
   return [head.text(), head.text(), [...content.subarray(head.offset)]];
 }
 
-test("both accept the same frames, whatever surrounds a frame in its chunk", () => {
+test("both accept the same frames, whatever surrounds a frame in its chunk", async () => {
   const read = createEncodedObjectReader();
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 });
   const property = fc.property(frame, damage, (content, changes) => {
@@ -53,5 +53,5 @@ test("both accept the same frames, whatever surrounds a frame in its chunk", () 
       );
     }
   });
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
 });

@@ -202,9 +202,9 @@ export class ChangeLog {
    * be applied during the iteration.
    */
   *itemsFrom(first: number): Iterable<ChangeLogItem> {
-    for (let offset = first; offset < this.end; ) {
+    for (let offset = first; offset < this.end;) {
       const { r, start } = this.#segmentAt(offset);
-      for (r.seek(offset - start); !r.isAtEnd; ) {
+      for (r.seek(offset - start); !r.isAtEnd;) {
         const item = readItem(r, start);
         if (item !== undefined) yield item;
       }

@@ -110,11 +110,11 @@ test("a page of an import that is repeated overwrites no newer command", async (
   assert.equal(await deposit("a", 0), "a has 8");
 });
 
-test("the fingerprint of a call is the checksum that stored answers have, for any names and arguments", () => {
+test("the fingerprint of a call is the checksum that stored answers have, for any names and arguments", async () => {
   const text = fc.oneof(fc.string(), fc.string({ unit: "binary" }));
   const calls = fc.record({ type: text, name: text, key: text, args: fc.uint8Array({ maxLength: 200, size: "max" }) });
   const property = fc.property(calls, (call) => {
     assert.equal(callFingerprintOf(call), crc32(call.args, crc32(`${call.type} ${call.name} ${call.key}`)) % 2 ** 30);
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });

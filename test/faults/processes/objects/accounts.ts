@@ -42,7 +42,7 @@ function note({ violations }: Books, what: string): void {
 function misbehave(bug: Bug | ""): void {
   if (bug === "throw") throw new Error("a planted exception");
   if (bug === "leak") void Promise.reject(new Error("a planted rejection"));
-  for (const kept: number[][] = []; bug === "exhaust"; ) kept.push(new Array<number>(8_000_000).fill(0.5));
+  for (const kept: number[][] = []; bug === "exhaust";) kept.push(new Array<number>(8_000_000).fill(0.5));
   while (bug === "hang");
 }
 

@@ -30,7 +30,7 @@ export function witnessesHoldNothing(world: World): Invariant {
       if (node.disk.snapshot !== undefined) mustFitSnapshot(node, node.disk.snapshot, "on the disk of");
       if (!node.witness) return;
       const { view } = node;
-      for (let index = view.first; index <= view.last; ) {
+      for (let index = view.first; index <= view.last;) {
         const block = view.blockAt(index);
         if (block === undefined) break;
         mustFit(world, node, block, "on the disk of");
