@@ -12,9 +12,10 @@
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { KeyspaceRecord } from "./keyspaces.js";
 import { readList, writeList } from "./records.js";
-import type { MasterStateView } from "./state.js";
-import type { ShardSpec } from "./types.js";
+import type { ReadonlyTable } from "./table.js";
+import type { ShardRecord, ShardSpec } from "./types.js";
 
 /** A stage's index in this list is its number on disk. */
 const STAGES = ["sealing", "activating", "done", "abandoned"] as const;
@@ -52,8 +53,15 @@ export type ReplacementCommand =
       readonly atMs: number;
     };
 
-type Tenants = Pick<MasterStateView, "shards" | "names" | "keyspaces">;
-type Replacements = Pick<MasterStateView, "replacements">;
+interface Tenants {
+  readonly shards: ReadonlyTable<ShardId, ShardRecord>;
+  readonly names: ReadonlyTable<string, ShardId>;
+  readonly keyspaces: ReadonlyTable<string, KeyspaceRecord>;
+}
+
+interface Replacements {
+  readonly replacements: ReadonlyTable<ShardId, Replacement>;
+}
 
 /** For example "keyspace acme". */
 export function describeTenant({ name, isKeyspace }: TenantName): string {

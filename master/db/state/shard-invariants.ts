@@ -5,11 +5,20 @@
  */
 import { assert } from "../../../shared/assert.js";
 import { membersOf } from "../../../shared/types/membership.js";
-import type { MasterState } from "./state.js";
+import type { ReadonlyTable } from "./table.js";
 import type { Operation, ShardRecord } from "./types.js";
 
+/** The parts of `MasterState` that the assertions read. */
+interface State {
+  readonly shards: ReadonlyTable<number, ShardRecord>;
+  readonly operations: ReadonlyTable<number, Operation>;
+  readonly names: ReadonlyTable<string, number>;
+  readonly nextShardId: number;
+  readonly nextReplicaId: number;
+}
+
 /** `record` and `operation` are the arguments of `MasterState.putShard`, which has not stored them yet. */
-export function assertShardChange(state: MasterState, record: ShardRecord, operation: Operation | undefined): void {
+export function assertShardChange(state: State, record: ShardRecord, operation: Operation | undefined): void {
   const before = state.shards.get(record.shardId);
   const isNewOperation = operation !== undefined && !state.operations.has(operation.operationId);
   assertOperationChange(before?.operationId ?? 0, record, isNewOperation ? operation : undefined);
@@ -33,7 +42,7 @@ function assertOperationChange(openId: number, record: ShardRecord, opened: Oper
   assert(openId === 0 || operationId === 0 || operationId === openId, "a shard has one open operation");
 }
 
-function assertMemberChange(state: MasterState, before: ShardRecord | undefined, record: ShardRecord): void {
+function assertMemberChange(state: State, before: ShardRecord | undefined, record: ShardRecord): void {
   const { bootstrap, confirmed } = record;
   if (before === undefined) for (const { replicaId } of bootstrap) assertIsTaken(state, replicaId);
   else assert(bootstrap === before.bootstrap, "the initial members of a shard never change");
@@ -49,6 +58,6 @@ function assertMemberChange(state: MasterState, before: ShardRecord | undefined,
 }
 
 /** Otherwise a later replica would get the same id, and could vote a second time in a term. */
-function assertIsTaken(state: MasterState, replicaId: number): void {
+function assertIsTaken(state: State, replicaId: number): void {
   assert(replicaId < state.nextReplicaId, "a replica id is below the next free one");
 }

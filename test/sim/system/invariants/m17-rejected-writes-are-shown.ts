@@ -3,7 +3,7 @@
  * reports.
  */
 import { assessDeployment } from "../../../../master/views/health.js";
-import { buildMasterStatusReply } from "../../../../master/views/views.js";
+import { buildMasterStatusReply } from "../../../../master/views/status-reply.js";
 import { runAllSteps } from "../../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { whyRefusesWrites } from "../calm.js";
