@@ -1,10 +1,10 @@
-FROM node:24-slim AS build
+FROM node:26-slim AS build
 WORKDIR /src
 COPY . .
 RUN node deploy/container/remove-private.mjs deploy && npm run build && npm prune --omit=dev --ignore-scripts && rm -rf dist/test \
   && find dist deploy \( -name '*.test.*' -o -name '*.tsbuildinfo' \) -delete
 
-FROM node:24-slim AS runtime
+FROM node:26-slim AS runtime
 ENV NODE_ENV=production PATH=/opt/drumline/node_modules/.bin:$PATH
 # As npm would install it: a module beside node_modules imports "drumline".
 WORKDIR /opt/drumline
@@ -24,7 +24,7 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["node", "/opt/dr
 ENTRYPOINT ["sh", "-c", "ulimit -c 0 && exec node /opt/drumline/deploy/drumline.cjs \"$@\"", "drumline"]
 
 # With an application: docker build --target app --build-context project=DIR --build-arg MODULE=FILE
-FROM node:24-slim AS app-build
+FROM node:26-slim AS app-build
 WORKDIR /app
 COPY --from=project . .
 COPY deploy/container/remove-private.mjs /tmp/

@@ -37,7 +37,7 @@ export const Account = defineObject("account", {
       state.money -= amount * UNIT;
       state.sent += 1;
       send(Account, to, "deposit", amount);
-      return { version, node: process.versions.node };
+      return { version };
     },
     deposit({ state }, amount: number) {
       state.money += amount * UNIT;

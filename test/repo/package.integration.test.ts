@@ -99,9 +99,9 @@ test("compiled code is cached only where no other user can write", (t) => {
 });
 
 test("the command and the bootstrap report a Node version that is too old", async () => {
-  const old = 'Object.defineProperty(process, "versions", { value: { ...process.versions, node: "18.20.8" } });';
+  const old = 'Object.defineProperty(process, "versions", { value: { ...process.versions, node: "25.9.0" } });';
   const preload = ["--import", `data:text/javascript,${encodeURIComponent(old)}`];
-  const stderr = "drumline: Node 18.20.8 is not supported, expected ^20.19.0 or >=22.12.0\n";
+  const stderr = "drumline: Node 25.9.0 is not supported, expected 26 or newer\n";
   for (const args of [
     ["deploy/drumline.cjs", "--version"],
     ["deploy/build/bootstrap.mjs", "build"],

@@ -6,7 +6,6 @@
  *   test:SUITE [word…]  the files of the suite integration, e2e or long
  *   check               lint, then all suites of the gate
  *
- *   --node <major>      runs the tests with another Node, taken from the npm package node-<os>-<arch>
  *   --extended          runs the files that can use more seeds and cases, with all of them
  *   --manual            for test:long: runs the files named x.manual.test.ts
  *   --minutes <n>       ends and fails a run that takes longer, including installation and build
@@ -14,11 +13,11 @@
  *
  * With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run. DRUMLINE_TEST_SEED is the first seed of random tests.
  */
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
-import { delimiter, dirname, join } from "node:path";
-import { parseArgs, promisify } from "node:util";
-import { Failure, npmCommand, root } from "../../deploy/build/build.mjs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { Failure, root } from "../../deploy/build/build.mjs";
 import { planOf } from "./suites.mjs";
 
 const SLOWEST = 20;
@@ -26,18 +25,17 @@ const SLOWEST = 20;
 const HANG_MS = 8 * 3_600_000;
 
 export async function runTests(verb, args) {
-  const { words, budget, major, list, extended, manual } = optionsOf(args);
-  const groups = planOf(verb, { words, extended, manual, major: Number.parseInt(major ?? process.versions.node, 10) });
+  const { words, budget, list, extended, manual } = optionsOf(args);
+  const groups = planOf(verb, { words, extended, manual });
   if (groups.length === 0) throw new Failure(`no file of ${verb} matches; slow files need \`npm run test:long\``, 2);
   if (list) {
     for (const path of groups.flatMap(({ files }) => files)) print(path);
     return 0;
   }
   if ((verb === "test" || verb === "check") && words.length === 0 && !(await lint())) return 1;
-  const node = major === undefined ? process.execPath : await otherNode(major);
   const results = [];
   for (const group of groups) {
-    results.push(await runGroup(group, { node, budget }));
+    results.push(await runGroup(group, budget));
     endBySignal(...results);
   }
   return summarize(verb, results);
@@ -50,13 +48,13 @@ function optionsOf(args) {
   if (!(minutes > 0)) throw new Failure(`--minutes is ${values.minutes}, expected a number above 0`, 2);
   const seed = process.env.DRUMLINE_TEST_SEED ?? "1";
   if (!/^[1-9]\d{0,8}$/.test(seed)) throw new Failure(`DRUMLINE_TEST_SEED is ${seed}, expected 1 to 999999999`, 2);
-  return { ...values, words: positionals, budget: minutes * 60, major: values.node };
+  return { ...values, words: positionals, budget: minutes * 60 };
 }
 
 function parsed(args) {
   try {
     const [string, flag] = [{ type: "string" }, { type: "boolean" }];
-    const options = { minutes: string, node: string, list: flag, extended: flag, manual: flag };
+    const options = { minutes: string, list: flag, extended: flag, manual: flag };
     return parseArgs({ args, options, allowPositionals: true });
   } catch (error) {
     throw new Failure(error.message, 2);
@@ -74,22 +72,20 @@ async function lint() {
   return code === 0;
 }
 
-async function runGroup({ name, files, processes, atOnce, hasLongVolume }, { node, budget }) {
+async function runGroup({ name, files, processes, atOnce, hasLongVolume }, budget) {
   print(`== ${name}: ${files.length} files`);
   const folder = join(root, ".build", "test");
   mkdirSync(folder, { recursive: true });
   const summary = join(folder, `summary-${name}-${process.pid}.json`);
   rmSync(summary, { force: true });
   const env = testEnvironment({ DRUMLINE_TEST_SUMMARY: summary, DRUMLINE_TEST_LONG: hasLongVolume ? "1" : "" });
-  // Scripts that begin with `#!/usr/bin/env node` must run with the same Node as the tests.
-  if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
-  // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
+  // Only the npm registry may need the machine's extra certificates. Node would load them in every process.
   if (!files.some((path) => path.endsWith(".registry.test.ts"))) delete env.NODE_EXTRA_CA_CERTS;
   const program = ["test/run/group.mjs", `--at-once=${atOnce}`];
   const compiled = processes.map((paths) => paths.map((path) => `dist/${path.replace(/ts$/, "js")}`).join(","));
   const startedMs = performance.now();
   const limitMs = Math.min(budget * 1000 - startedMs, HANG_MS);
-  const { code, ended, signal } = await run(node, [...program, ...compiled], env, limitMs);
+  const { code, ended, signal } = await run(process.execPath, [...program, ...compiled], env, limitMs);
   const counts = existsSync(summary) ? JSON.parse(readFileSync(summary, "utf8")) : emptyCounts("the runner crashed");
   rmSync(summary, { force: true });
   if (ended) {
@@ -123,7 +119,7 @@ function emptyCounts(failure) {
 function testEnvironment(extra) {
   const env = { ...process.env, ...extra };
   delete env.NODE_TEST_CONTEXT;
-  // Hundreds of processes load the same modules, so they share compiled code (from Node 22 on).
+  // Hundreds of processes load the same modules, so they share compiled code.
   env.NODE_COMPILE_CACHE ??= join(root, ".build", "compile-cache");
   for (const name of Object.keys(env)) {
     if (name.startsWith("DRUMLINE_") && !name.startsWith("DRUMLINE_TEST_")) delete env[name];
@@ -150,41 +146,6 @@ function summarize(verb, results) {
   for (const { failures } of results) for (const failure of failures) print(`   FAIL ${failure}`);
   print(`${sum("passed")} passed, ${sum("failed")} failed, ${sum("skipped")} skipped`);
   return sum("failed") === 0 ? 0 : 1;
-}
-
-/**
- * Path of a Node with this major version: the newest one on npm at first use, afterwards the one in .build, without
- * network. The npm package contains only the binary.
- */
-export async function otherNode(major) {
-  if (!/^\d+$/.test(major)) throw new Failure(`the version of Node is ${major}, expected a major version such as 24`);
-  const folder = join(root, ".build", `node-${major}`);
-  const name = `node-${process.platform}-${process.arch}`;
-  const binary = join(folder, "node_modules", name, "bin", "node");
-  if (!existsSync(binary)) {
-    mkdirSync(folder, { recursive: true });
-    const version = await newestVersion(name, major);
-    print(`== fetching ${name}@${version}`);
-    const flags = ["--no-save", "--no-package-lock", "--ignore-scripts", "--no-audit", "--no-fund"];
-    await npm(["install", "--prefix", folder, ...flags, `${name}@${version}`]);
-  }
-  const { stdout } = await promisify(execFile)(binary, ["--version"]);
-  print(`== with Node ${stdout.trim()}`);
-  return binary;
-}
-
-async function newestVersion(name, major) {
-  const text = await npm(["view", `${name}@${major}`, "version", "--json"]);
-  const versions = [JSON.parse(text)].flat();
-  const newest = versions.sort((a, b) => a.localeCompare(b, "en", { numeric: true })).at(-1);
-  if (newest === undefined) throw new Failure(`npm has no ${name} of version ${major}`);
-  return newest;
-}
-
-async function npm(args) {
-  const [command, first] = npmCommand();
-  const { stdout } = await promisify(execFile)(command, [...first, ...args], { cwd: join(root, ".build") });
-  return stdout;
 }
 
 /**

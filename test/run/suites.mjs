@@ -38,9 +38,6 @@ const SIMULATED_FOLDERS = /^(master\/plan|nodehost\/raft|test\/(kit\/linearizabi
  */
 const PURE_FOLDERS = /^(master\/(db|detect|plan)|nodehost\/raft)\//;
 
-/** Node 20 has no node:sqlite, so it leaves this folder out. The gate runs it with Node 24. */
-const SQLITE_FOLDER = "examples/mirror/";
-
 /** The imports by which a file gets its amount of work or its seeds from the run. */
 const VOLUME = /^import .* from ".*\/kit\/(volume|fast-check)\.js";$/m;
 
@@ -49,15 +46,12 @@ const CONCURRENCY = 3;
 
 /**
  * Returns the groups of files that a script runs, one group after the other. `processes` has the files of each process.
- * `words` select the files whose path contains one of them, and let `npm test` reach all suites of the gate. `major` is
- * the version of Node that runs the files.
+ * `words` select the files whose path contains one of them, and let `npm test` reach all suites of the gate.
  */
-export function planOf(script, { words = [], major = 24, extended = false, manual = false } = {}) {
+export function planOf(script, { words = [], extended = false, manual = false } = {}) {
   const suites = script === "test" && words.length > 0 ? SCRIPTS.check : SCRIPTS[script];
   const isSelected = (path) =>
-    words.length > 0
-      ? words.some((word) => path.includes(word))
-      : (major > 20 || !path.startsWith(SQLITE_FOLDER)) && (!extended || hasVolume(path));
+    words.length > 0 ? words.some((word) => path.includes(word)) : !extended || hasVolume(path);
   // The sources count, so that the output of a deleted test cannot run.
   const selected = listFiles(["shared", "nodehost", "master", "deploy", "examples", "test"], ".test.ts")
     .filter((path) => manual === (suffixOf(path) === "manual") && isSelected(path))

@@ -14,8 +14,6 @@ export interface ProcessOptions {
   readonly name: string;
   /** Arguments for Node: [<path of main.js or drumline.cjs>, command, …]. */
   readonly args: readonly string[];
-  /** Default: the Node that runs this process. */
-  readonly execPath?: string;
   readonly logPath: string;
   readonly cwd?: string;
   readonly readyLimitMs?: number;
@@ -72,7 +70,7 @@ export class DrumlineProcess {
     this.logPath = options.logPath;
     const log = openSync(options.logPath, "a");
     const cwd = options.cwd === undefined ? {} : { cwd: options.cwd };
-    this.#child = spawn(options.execPath ?? process.execPath, [...options.args], {
+    this.#child = spawn(process.execPath, [...options.args], {
       stdio: ["ignore", "pipe", options.onOutput === undefined ? log : "pipe", "ipc"],
       env: { ...childEnvironment(), ...options.env },
       detached: true,

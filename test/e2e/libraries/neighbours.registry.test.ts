@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { cpSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { pathToFileURL } from "node:url";
 import { printed } from "../../kit/recipes.js";
 import { tempDir } from "../../kit/temp.js";
 import { HANG_MS } from "../../kit/wait.js";
@@ -15,8 +14,8 @@ import { npm, pack, run } from "../package/pack.js";
 
 const QUIET = ["--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
 const SOURCE = join(ROOT, "test", "e2e", "libraries");
-/** Two are parts of the others, and a build of Next takes too long to repeat. */
-const NOT_FOR_EACH_NODE = ["kit.mjs", "counter.mjs", "next.mjs"];
+/** Two are parts of the others, and Next has tests of its own below. */
+const LEFT_OUT = ["kit.mjs", "counter.mjs", "next.mjs"];
 
 const project = await tempDir();
 for (const name of ["package.json", "package-lock.json", "programs"])
@@ -25,20 +24,11 @@ writeFileSync(join(project, "drumline-spans.mjs"), printed("docs/operate/tracing
 const installed = await npm(["install", ...QUIET, await pack(project)], project);
 assert.equal(installed.code, 0, installed.stderr);
 
-// Node 24 tracks async contexts in another way than 20 and 22.
-const { otherNode } = await import(pathToFileURL(join(ROOT, "test", "run", "run.mjs")).href);
-const other = process.versions.node.startsWith("24.") ? "20" : "24";
-const nodes = { [process.versions.node.split(".")[0] ?? ""]: process.execPath, [other]: await otherNode(other) };
-
-for (const program of readdirSync(join(SOURCE, "programs")).filter((name) => !NOT_FOR_EACH_NODE.includes(name))) {
-  for (const [version, node] of Object.entries(nodes)) {
-    test(`the package works together with ${program.replace(".mjs", "")}, on Node ${version}`, {
-      timeout: 2 * HANG_MS,
-    }, async () => {
-      const { code, stdout, stderr } = await run(node, [join(project, "programs", program)], await tempDir());
-      assert.deepEqual([code, stdout], [0, "passed\n"], stderr);
-    });
-  }
+for (const program of readdirSync(join(SOURCE, "programs")).filter((name) => !LEFT_OUT.includes(name))) {
+  test(`the package works together with ${program.replace(".mjs", "")}`, { timeout: 2 * HANG_MS }, async () => {
+    const { code, stdout, stderr } = await run(process.execPath, [join(project, "programs", program)], await tempDir());
+    assert.deepEqual([code, stdout], [0, "passed\n"], stderr);
+  });
 }
 
 for (const uses of ["connect", "open"]) {

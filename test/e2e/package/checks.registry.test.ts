@@ -92,7 +92,7 @@ test("an old Node gets a message from the command", async () => {
   assert.equal(installed.code, 0, installed.stderr);
   const command = path.join(ROOT, "deploy/drumline.cjs");
   const { code, stderr } = await run(path.join(folder, "node_modules", name, "bin/node"), [command], folder);
-  assert.deepEqual([code, stderr], [1, "drumline: Node 14.21.3 is not supported, expected ^20.19.0 or >=22.12.0\n"]);
+  assert.deepEqual([code, stderr], [1, "drumline: Node 14.21.3 is not supported, expected 26 or newer\n"]);
 });
 
 test("publint reports no problems", async () => {

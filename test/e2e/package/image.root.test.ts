@@ -1,13 +1,12 @@
 /**
  * Builds both targets of the Dockerfile with buildah, which needs no container engine. The base image is a stand-in made
- * from Debian's mirror and the npm registry, so the test pulls no image.
+ * from Debian's mirror and this machine's Node, so the test pulls no image.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { VERSION } from "../../../shared/version.js";
 import { missing } from "../../kit/needs.js";
@@ -48,10 +47,10 @@ async function findMirror(): Promise<[string, string]> {
 async function commitBaseImage(): Promise<void> {
   const files = join(top, "base");
   const [release, mirror] = await findMirror();
-  await run("debootstrap", "--variant=minbase", release, files, mirror);
+  await run("debootstrap", "--variant=minbase", "--include=libatomic1", release, files, mirror);
   await run("chroot", files, "useradd", "--uid", "1000", "--create-home", "node");
-  const { otherNode } = await import(pathToFileURL(join(ROOT, "test", "run", "run.mjs")).href);
-  cpSync(await otherNode(NODE_MAJOR), join(files, "usr/local/bin/node"));
+  assert.ok(Number.parseInt(process.versions.node, 10) >= Number(NODE_MAJOR), `this Node is older than ${BASE_IMAGE}`);
+  cpSync(process.execPath, join(files, "usr/local/bin/node"), { dereference: true });
   const npmProgram = realpathSync(await run("sh", "-c", "command -v npm"));
   cpSync(dirname(dirname(npmProgram)), join(files, "usr/local/lib/npm"), { recursive: true });
   symlinkSync("../lib/npm/bin/npm-cli.js", join(files, "usr/local/bin/npm"));

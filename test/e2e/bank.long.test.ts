@@ -1,13 +1,13 @@
 /**
- * Transfers between 100 accounts on real processes. One host has another major version of Node, and one has a clock
- * that is an hour ahead. They are killed, cut off, upgraded and rolled back while clients call.
+ * Transfers between 100 accounts on real processes. One host has a clock that is an hour ahead. The hosts are killed,
+ * cut off, upgraded and rolled back while clients call.
  */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 import { DrumlineProcess } from "../../deploy/cli/local/drumline-process.js";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
@@ -16,19 +16,16 @@ import { connect, isRefusal, type ObjectClient } from "../../nodehost/objects.js
 import { MasterClient } from "../../shared/client/index.js";
 import { Links } from "../faults/processes/links.js";
 import { Cleanup } from "../kit/cleanup.js";
-import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
 import type { Account, BankHost } from "./kit-bank-host.js";
 
 const HOSTS = [0, 1, 2];
-const OTHER_NODE = 1;
 const AHEAD = 2;
 const ACCOUNTS = 100;
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 async function open(t: TestContext) {
-  const { otherNode } = await import(pathToFileURL(join(ROOT, "test", "run", "run.mjs")).href);
-  const node: string = await otherNode(process.versions.node.startsWith("24.") ? "20" : "24");
   const limit = limitOf(t);
   const directory = await tempDir();
   const cleanup = new Cleanup(t);
@@ -58,7 +55,6 @@ async function open(t: TestContext) {
       name: `host ${i}`,
       args,
       logPath: join(directory, `${i}.log`),
-      ...(i === OTHER_NODE && { execPath: node }),
     });
     cleanup.add(() => host.signal("SIGKILL"));
     hosts[i] = host;
@@ -81,7 +77,7 @@ async function open(t: TestContext) {
 /** Clients that transfer until `stop`, and the accounts that their answers imply. */
 function startLoad(drumline: ObjectClient) {
   const expected = Array.from({ length: ACCOUNTS }, () => ({ balance: 100, sent: 0, received: 0 }));
-  const answers: { version: number; node: string }[] = [];
+  const answers: { version: number }[] = [];
   let number = 0;
   let isStopped = false;
   const client = async (): Promise<void> => {
@@ -106,7 +102,7 @@ function startLoad(drumline: ObjectClient) {
   return { expected, answers, stop };
 }
 
-test("each transfer applies once, with two versions of Node and of the objects, and a wrong clock", async (t) => {
+test("each transfer applies once, with two versions of the objects and a wrong clock", async (t) => {
   const { limit, cluster, links, hosts, start, lead, drumline, addresses } = await open(t);
   const { expected, answers, stop } = startLoad(drumline);
   const awaitProgress = (count = answers.length + 60) =>
@@ -148,7 +144,6 @@ test("each transfer applies once, with two versions of Node and of the objects, 
   for (const i of HOSTS) await install(i, 2);
   await stop();
   assert.equal(answers.at(-1)?.version, 2);
-  assert.equal(new Set(answers.map(({ node }) => node)).size, 2);
   assert.ok(await lock("long").isHeld(), "the clock that is ahead ended no lease");
 
   const loopClient = await connect(addresses, LONG_TIMEOUT);
