@@ -106,12 +106,12 @@ test("a goal without its system is not measured; the others are reached or misse
   );
 });
 
-test("Go is used from 1.23 on", () => {
+test("Go is used from 1.27 on", () => {
   const enough = (text: string): boolean | undefined => {
     const version = goVersion(text);
     return version === undefined ? undefined : newEnough(version);
   };
-  assert.deepEqual(["go1.26.8\n", "go1.23", "go1.22.9", "devel"].map(enough), [true, true, false, undefined]);
+  assert.deepEqual(["go1.28.1\n", "go1.27", "go1.26.9", "devel"].map(enough), [true, true, false, undefined]);
 });
 
 const DRAGONBOAT = { against: "dragonboat", ratio: 2 };

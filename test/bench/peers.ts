@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { ROOT } from "./programs.js";
 import type { Program } from "./system-run.js";
 
-const GO_LEAST = [1, 23] as const;
+const GO_LEAST = [1, 27] as const;
 const GO_PLACES = ["go", "/usr/local/go/bin/go"];
 const BUILD_LIMIT_MS = 9 * 60_000;
 
@@ -83,7 +83,7 @@ function findGo(): FoundGo {
   return { path: undefined, why: "there is no Go here to build it with" };
 }
 
-/** Parses a version such as "go1.26.8". */
+/** Parses a version such as "go1.27.5". */
 export function goVersion(text: string): readonly [number, number] | undefined {
   const found = /^go(\d+)\.(\d+)/.exec(text.trim());
   return found === null ? undefined : [Number(found[1]), Number(found[2])];

@@ -1,5 +1,5 @@
 module drumline.local/bench/harness
 
-go 1.23
+go 1.27
 
-require github.com/HdrHistogram/hdrhistogram-go v1.1.2
+require github.com/HdrHistogram/hdrhistogram-go v1.4.0
