@@ -72,7 +72,7 @@ test("watch and follow fail for an object that the rolled-back code refuses", as
   await assert.rejects(page.follow("room", "a", "messages").next(), { code });
 });
 
-test("watches move to a promoted copy, and a follow with rows that the copy lacks fails", async (t) => {
+test("watches move to a promoted copy, and every follow fails", async (t) => {
   const [data, backup] = [await tempDir(), join(await tempDir(), "backup")];
   const { drumline, room, page } = await site(t, data, 1);
   const run = async (...args: string[]): Promise<void> => {
@@ -80,8 +80,11 @@ test("watches move to a promoted copy, and a follow with rows that the copy lack
     assert.equal(code, 0, err);
   };
   await room.say("saved");
+  await drumline.object<ReturnType<typeof roomOf>>("room", "b").say("same in both");
   await run("backup", "create", "--download", backup);
   await room.say("lost");
+  const unchanged = collect(page.follow("room", "b", "messages"));
+  await eventually("the page has the row", () => unchanged.all[0]);
   const counts = collect(page.object<ReturnType<typeof roomOf>>("room", "a").watch("count"));
   const rows = collect(page.follow("room", "a", "messages"));
   await eventually("the page has both", () => counts.all.at(-1) === 2 && rows.all.length === 2);
@@ -99,7 +102,7 @@ test("watches move to a promoted copy, and a follow with rows that the copy lack
   await run("keyspace", "promote", "copy", "--as", "main", "--yes");
   await eventually("the watch has the copy", () => counts.all.at(-1) === 1);
   assert.equal(Object(await eventually("the follow fails", () => rows.error)).code, "DL_ERR_OBJECT_REPLACED");
-  for (const follow of follows)
+  for (const follow of [...follows, unchanged])
     assert.equal(
       Object(await eventually("a client's follow fails", () => follow.error)).code,
       "DL_ERR_OBJECT_REPLACED",

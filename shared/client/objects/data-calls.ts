@@ -1,4 +1,5 @@
 /** The calls to shards that implement `find` and `follow`, for the client, the HTTP gateway and the test kit. */
+import { isOpError, OpError } from "../../errors.js";
 import { type FindRequest, type FoundPage, mergeFoundPages } from "../../objects/find.js";
 import type { FollowedPage, FollowTransport } from "../../objects/follow.js";
 import { encodeShardOperationCall } from "../../objects/operations.js";
@@ -53,12 +54,25 @@ export function createFollowTransport(
   return {
     async page(request, signal) {
       const call = encodeShardOperationCall(await shardOf(request.key), "follow", request);
-      return decodeValue((await route.call({ ...call, caller }, signal)).value) as FollowedPage;
+      try {
+        return decodeValue((await route.call({ ...call, caller }, signal)).value) as FollowedPage;
+      } catch (error) {
+        // A page never moves to the replacing keyspace. A reader that has rows must not resume there by itself either.
+        const hasRows = request.after > 0 && request.last === undefined;
+        const isSealed = isOpError(error) && error.code === "DL_ERR_SHARD_SEALED";
+        throw hasRows && isSealed ? keyspaceReplacedError(request.key) : error;
+      }
     },
     async *watch(query, signal) {
       yield* route.watch(await shardOf(query.key), encodeWatchQuery({ ...query, caller }), signal);
     },
   };
+}
+
+/** The error that ends a `follow` when a restored keyspace takes the name of the followed one. */
+export function keyspaceReplacedError(key: string): OpError {
+  const what = `another keyspace has replaced the keyspace of ${JSON.stringify(key)}`;
+  return new OpError("DL_ERR_OBJECT_REPLACED", `${what}: follow it from its first row`);
 }
 
 /**

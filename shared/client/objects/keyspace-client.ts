@@ -27,6 +27,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type Attachment, attachGateway, type WebServer } from "../../web/gateway/attach.js";
 import type { AttachOptions } from "../../web/gateway/options.js";
+import type { GatewayHostTransport } from "../../web/gateway/route.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import type { ShardClient } from "../shards/shard-client.js";
 import type { ShardRegistry } from "../shards/shard-registry.js";
@@ -166,7 +167,7 @@ export class KeyspaceClient extends Administration implements FeedClient, Keyspa
 
   /**
    * Called when a restored keyspace has taken over the name of this keyspace. Each browser client then reads again, so
-   * that its `follow` continues from its own position, instead of failing with the read that it shares with others.
+   * that `authorize` checks it against the restored state, and its `follow` fails.
    * @internal
    */
   onReplaced(): void {
@@ -283,14 +284,7 @@ export class KeyspaceClient extends Administration implements FeedClient, Keyspa
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
     const position = parseFollowOptions(options, CLIENT_FOLLOW_OPTIONS);
     const caller = options?.caller;
-    let previous: ShardId | undefined;
-    // A loop that is busy with a row has no watch yet, or does not read it. So each request checks for a replacement.
-    const shardOf = async (of: string): Promise<ShardId> => {
-      const shardId = await this.#shardOf(of);
-      if (previous !== undefined) this.#shards.requireSameKeyspace(previous, of);
-      previous = shardId;
-      return shardId;
-    };
+    const shardOf = this.#shards.pin((of) => this.#shardOf(of));
     const route = caller === undefined ? this.#route : createServerRouteForUser(caller, this.#shards, this.#timeoutMs);
     const transport = withRowPagePrefetch(createFollowTransport(route, shardOf));
     const rows = followCollection(transport, followed, position, {
@@ -303,7 +297,11 @@ export class KeyspaceClient extends Administration implements FeedClient, Keyspa
   attach(server: WebServer, options: AttachOptions): Attachment {
     if (this.#isClosed()) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     const links = { shards: this.#shards, timeoutMs: this.#timeoutMs, shardOf: (key: string) => this.#shardOf(key) };
-    const route = { time: () => this.#registry.time(), as: (caller: string) => createBrowserUserRoute(caller, links) };
+    const route: GatewayHostTransport = {
+      time: () => this.#registry.time(),
+      as: (caller, shardOf = links.shardOf) => createBrowserUserRoute(caller, { ...links, shardOf }),
+      pin: () => this.#shards.pin(links.shardOf),
+    };
     const attachment = attachGateway(server, options, route, () => this.#attachments.delete(attachment));
     this.#attachments.add(attachment);
     return attachment;

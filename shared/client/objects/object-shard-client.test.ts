@@ -4,12 +4,14 @@ import { once } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
+import { OpError } from "../../errors.js";
 import { tailQueryOf } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import { RegistryTable } from "../../registry/index.js";
 import { ShardClient } from "../shards/shard-client.js";
 import { SlotMap } from "../shards/slot-map.js";
+import { createFollowTransport } from "./data-calls.js";
 import { ObjectShardClient } from "./object-shard-client.js";
 
 const QUERY = { type: "room", key: "a", name: "topic", args: new Uint8Array(0) };
@@ -34,7 +36,8 @@ async function open(t: TestContext, answerOf = (shardId: number) => shardId) {
     },
   );
   const table = new RegistryTable();
-  const client = new ObjectShardClient(new ShardClient(async () => []), new SlotMap(table, undefined));
+  const slots = new SlotMap(table, undefined);
+  const client = new ObjectShardClient(new ShardClient(async () => []), slots);
   const left = new AbortController();
   t.after(() => left.abort());
   t.after(() => table.close());
@@ -56,7 +59,7 @@ async function open(t: TestContext, answerOf = (shardId: number) => shardId) {
     return seen;
   };
   await publish([main(1)]);
-  return { publish, watch };
+  return { publish, watch, client, slots };
 }
 
 const PROMOTIONS: Record<string, Batch[]> = {
@@ -73,6 +76,17 @@ for (const [name, batches] of Object.entries(PROMOTIONS)) {
     await publish(...batches);
     assert.deepEqual(answers, [1, 5]);
     assert.deepEqual(tails, [1, "DL_ERR_OBJECT_REPLACED"]);
+  });
+
+  test(`a follow requests no page from a keyspace whose promotion is reported ${name}`, async (t) => {
+    const { publish, client, slots } = await open(t);
+    const shardOf = client.of("main").pin(async () => slots.known(0, "main") ?? 0);
+    const seen: unknown[] = [];
+    for (const batch of [[], ...batches, []]) {
+      await publish(batch);
+      seen.push(await shardOf("a").catch((error) => error.code));
+    }
+    assert.deepEqual([seen[0], seen.includes(5), seen.at(-1)], [1, false, "DL_ERR_OBJECT_REPLACED"]);
   });
 }
 
@@ -94,4 +108,19 @@ test("a watch does not repeat an answer that the promoted keyspace shares", asyn
   const answers = await watch(QUERY);
   await publish([shard(1), main(5)]);
   assert.deepEqual(answers, [7]);
+});
+
+test("a page that meets the seal tells a reader with rows to start over", async () => {
+  const route = { call: () => Promise.reject(new OpError("DL_ERR_SHARD_SEALED")), watch: () => assert.fail() };
+  const { page } = createFollowTransport(route, async () => 1);
+  const read = (after: number) =>
+    page({ type: "room", key: "a", collection: "lines", after }, new AbortController().signal);
+  await assert.rejects(read(7), { code: "DL_ERR_OBJECT_REPLACED" });
+  await assert.rejects(read(0), { code: "DL_ERR_SHARD_SEALED" });
+});
+
+test("nobody waits for a replacement of the old data of a replaced keyspace", async (t) => {
+  const { publish, client } = await open(t);
+  await publish([shard(1, { copySlots: range("main.replaced-1") }), main(5)]);
+  assert.deepEqual([client.of("main").mayBeReplaced(), client.of("main.replaced-1").mayBeReplaced()], [true, false]);
 });

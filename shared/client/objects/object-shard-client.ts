@@ -7,7 +7,7 @@
  */
 
 import { hashKeyToSlot } from "../../codec/slots.js";
-import { isOpError, OpError } from "../../errors.js";
+import { isOpError, type OpError } from "../../errors.js";
 import {
   isShardOperationCall,
   type ObjectAnswer,
@@ -24,6 +24,7 @@ import type { KeyLocator } from "../shards/object-attempt.js";
 import { clientClosedError } from "../shards/retrying-call.js";
 import type { ShardClient } from "../shards/shard-client.js";
 import type { SlotMap } from "../shards/slot-map.js";
+import { keyspaceReplacedError } from "./data-calls.js";
 
 type Value = WatchedValue<Uint8Array | undefined>;
 
@@ -65,6 +66,10 @@ export class ObjectShardClient implements KeyLocator {
 
   childOf(shardId: ShardId, key: string): ShardId | undefined {
     return this.#slots.isRetired(shardId) ? this.#slots.locate(shardId, key) : undefined;
+  }
+
+  mayBeReplaced(): boolean {
+    return this.keyspace !== undefined && !this.#slots.isCopy(this.keyspace);
   }
 
   isDeleted(shardId: ShardId): boolean {
@@ -131,9 +136,21 @@ export class ObjectShardClient implements KeyLocator {
     }
   }
 
-  /** Throws DL_ERR_OBJECT_REPLACED if the key, which was on this shard, is now in another keyspace. */
-  requireSameKeyspace(shardId: ShardId, key: string): void {
-    if (this.#relocate({ shardId, key })) throw keyspaceReplacedError(key);
+  /**
+   * Returns a `shardOf` for one `follow`. It stays with the keyspace of its first answer, also across splits, and
+   * rejects with DL_ERR_OBJECT_REPLACED once another keyspace has the name. The watch alone cannot ensure that: a reader
+   * that is busy with a row has no watch yet, or does not read it.
+   */
+  pin(shardOf: (key: string) => Promise<ShardId>): (key: string) => Promise<ShardId> {
+    let pinned: Pick<OpenWatch, "shardId" | "key"> | undefined;
+    return async (key) => {
+      const shardId = await shardOf(key);
+      pinned ??= { shardId, key };
+      const moved = { ...pinned };
+      if (this.#relocate(moved)) throw keyspaceReplacedError(key);
+      pinned = moved;
+      return moved.shardId;
+    };
   }
 
   /** Ends the watches, and refuses further calls. The connections stay open. */
@@ -165,7 +182,7 @@ export class ObjectShardClient implements KeyLocator {
    * `error` if that does not happen within the timeout, or if the watch has failed for another reason.
    */
   async #awaitReplacement(error: unknown, limit: ClientCallOptions & { readonly signal: AbortSignal }): Promise<void> {
-    if (this.keyspace === undefined || !isOpError(error) || error.code !== "DL_ERR_SHARD_SEALED") throw error;
+    if (!this.mayBeReplaced() || !isOpError(error) || error.code !== "DL_ERR_SHARD_SEALED") throw error;
     await this.#shards.follower.within(limit, async (signal) => {
       if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
     });
@@ -183,9 +200,4 @@ export class ObjectShardClient implements KeyLocator {
     watch.shardId = target;
     return !isSplit;
   }
-}
-
-function keyspaceReplacedError(key: string): OpError {
-  const what = `another keyspace has replaced the keyspace of ${JSON.stringify(key)}`;
-  return new OpError("DL_ERR_OBJECT_REPLACED", `${what}: follow it from its first row`);
 }

@@ -31,6 +31,8 @@ export interface KeyLocator {
   locate(shardId: ShardId, key: string): ShardId;
   /** If the shard was split, returns the child that has the key. A child continues its parent's history. */
   childOf(shardId: ShardId, key: string): ShardId | undefined;
+  /** True if calls follow the name of a live keyspace. Only then is it worth waiting for a sealed shard's replacement. */
+  mayBeReplaced(): boolean;
   isDeleted(shardId: ShardId): boolean;
   /** Returns the error for a shard that was deleted with its keyspace (`SlotMap.deletionOf`). */
   deletionOf(shardId: ShardId, canWait: boolean): OpError | undefined;
@@ -137,7 +139,7 @@ export class ObjectAttempt implements AttemptPolicy<ObjectAnswerWithLeader> {
     if (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") return true;
     // The registry will show the sealed shard's replacement in a moment.
     if (error.code === "DL_ERR_SHARD_SEALED")
-      return this.keys?.keyspace !== undefined && this.#followsKey() && !this.#isInDoubt();
+      return this.keys?.mayBeReplaced() === true && this.#followsKey() && !this.#isInDoubt();
     return canRetryOnAnotherHost(error);
   }
 }

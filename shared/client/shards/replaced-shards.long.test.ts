@@ -38,6 +38,7 @@ test("calls, sessions and watches by name follow a replacement, and no write tak
   const tenants = await Tenants.open(t, 1);
   const { b, masters } = tenants;
   const old = await tenants.shard("acme", "good");
+  await tenants.shard("globex", "own");
   const { directory } = await masters.backup({ to: b.d.pathOf("backups"), shards: ["acme"] });
   const registry = await ShardRegistry.open([b.d.hosts.get(0)?.apiAddress ?? ""], {}, LONG_TIMEOUT);
   const client = new ShardClient(registry);
@@ -54,6 +55,11 @@ test("calls, sessions and watches by name follow a replacement, and no write tak
     plain: startWriter((n) => client.propose("acme", kvAppend("plain", `${n} `), LONG_TIMEOUT)),
     session: startWriter((n) => session.propose(kvAppend("session", `${n} `), LONG_TIMEOUT)),
   });
+  const globex = new KvClient(client, "globex");
+  const neighbour = startWriter((n) => globex.append("kv", `${n} `, LONG_TIMEOUT));
+  const ownWatch = client.watch("globex", kvGet("plan"), LONG_TIMEOUT);
+  assert.equal(kvText((await ownWatch.next()).value?.value), "own");
+  const ownChange = ownWatch.next();
 
   await masters.backups.restore({ from: directory, shard: "acme", replace: true });
   assert.equal(kvText((await followed).value?.value), "good");
@@ -61,6 +67,17 @@ test("calls, sessions and watches by name follow a replacement, and no write tak
   for (const [, writer] of writers) await writer.stop();
   assert.equal(await kv.getText("plan", LONG_TIMEOUT), "good");
   await assert.rejects(client.propose(old, kvAppend("plain", "late")), { code: "DL_ERR_SHARD_SEALED" });
+  await assert.rejects(new KvClient(client, `acme.replaced-${old}`).put("plan", "late", LONG_TIMEOUT), {
+    code: "DL_ERR_SHARD_SEALED",
+  });
+
+  await neighbour.stop();
+  const all = neighbour.acknowledged.map((_, at) => at + 1);
+  assert.deepEqual(neighbour.acknowledged, all, "the neighbour sees no error");
+  assert.equal(await globex.getText("kv", LONG_TIMEOUT), `${all.join(" ")} `);
+  await globex.put("plan", "next", LONG_TIMEOUT);
+  assert.equal(kvText((await ownChange).value?.value), "next");
+  await ownWatch.return(undefined);
 
   const exported = b.d.pathOf("export");
   await b.ok("shard", "export", String(old), "--to", exported);
@@ -97,9 +114,11 @@ test("the keyspaces of one client follow their replacements separately", async (
   const followed = watch.next();
   const writer = startWriter(() => acme.object<Note>("note", "counter").add());
 
-  await masters.backups.restore({ from: directory, keyspace: "acme", replace: true });
+  const { oldName } = await masters.backups.restore({ from: directory, keyspace: "acme", replace: true });
   assert.equal((await followed).value, "good acme");
   await writer.stop();
   assert.deepEqual([await plan.text(), await globex.object<Note>("note", "plan").text()], ["good acme", "good globex"]);
   await watch.return?.();
+  const sealed = (await keyspaces.keyspace(oldName)).object<Note>("note", "plan");
+  await assert.rejects(sealed.set("late"), { code: "DL_ERR_SHARD_SEALED" });
 });

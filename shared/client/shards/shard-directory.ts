@@ -57,6 +57,8 @@ export class ShardDirectory {
       find: (signal) => this.#find(name, signal),
       subscribe: (listener) => this.#followName(name, listener),
       refresh: () => void this.#presenceOf({ name }),
+      // The masters give a sealed shard this suffix with its own id (`nameAfterReplacement`).
+      isReplacedData: (shardId) => Number(/\.replaced-(\d+)_*$/.exec(name)?.[1]) === shardId,
     };
   }
 

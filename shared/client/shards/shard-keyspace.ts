@@ -232,6 +232,10 @@ class SlotTarget implements ShardTarget {
   subscribe(listener: () => void): () => void {
     return this.#slots.subscribe(listener);
   }
+
+  isReplacedData(): boolean {
+    return this.#slots.isCopy(this.#keyspace);
+  }
 }
 
 function slotOfKey(key: string): number {

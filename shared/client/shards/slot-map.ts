@@ -127,6 +127,11 @@ export class SlotMap {
    */
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
+  /** True for a keyspace that was restored beside its original, and for the sealed old data of a replaced keyspace. */
+  isCopy(keyspace: string): boolean {
+    return this.#copies.has(keyspace);
+  }
+
   /** True if the shard had slots, and the registry no longer lists it. */
   isDeleted(shardId: ShardId): boolean {
     return this.#deleted.has(shardId);

@@ -110,6 +110,7 @@ test("an object call moves to the replacement only if no attempt can have run", 
     keyspace: "acme",
     locate: () => 2,
     childOf: () => undefined,
+    mayBeReplaced: () => true,
     isDeleted: () => false,
     deletionOf: () => undefined,
   };
@@ -137,4 +138,13 @@ test("an unknown name fails immediately only if the masters say so", async () =>
   masters.presence = "absent";
   await assert.rejects(call("typo"), { code: "DL_ERR_SHARD_NOT_FOUND" });
   assert.equal(env.now(), sinceMs);
+});
+
+test("a call that names the sealed old shard fails immediately", async () => {
+  const { world, env, follower, directory, replace } = open();
+  replace();
+  const beganMs = env.now();
+  const call = follower.call(directory.targetOf("acme.replaced-1"), LIMIT, () => Promise.reject(sealed()));
+  await assert.rejects(world.until(call), { code: "DL_ERR_SHARD_SEALED" });
+  assert.equal(env.now(), beganMs);
 });

@@ -25,6 +25,8 @@ export interface ShardTarget {
   subscribe(listener: () => void): () => void;
   /** Asks the masters where the target leads, in case the registry has missed a change. */
   refresh?(): void;
+  /** True if the target names the old data of a finished replacement, so that it will never lead to another shard. */
+  isReplacedData?(shardId: ShardId): boolean;
 }
 
 /** A shard that will never serve a call again, and the error with which it has said so. */
@@ -117,7 +119,8 @@ export class TargetFollower {
       for (;;) {
         const shardId = target.known() ?? (await target.find(signal));
         if (shardId !== ended?.shardId) return shardId;
-        if (signal.aborted) throw ended.error;
+        const isFinal = ended.error.code === "DL_ERR_SHARD_SEALED" && target.isReplacedData?.(shardId) === true;
+        if (signal.aborted || isFinal) throw ended.error;
         target.refresh?.();
         await changeOf(target, signal);
       }

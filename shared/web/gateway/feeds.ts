@@ -13,6 +13,8 @@
  * Invariants:
  * - A reader gets rows from a feed only after an individual read, and only rows appended since then.
  * - A reader's position is never before the feed's position, so the reader misses no row.
+ * - A reader and a feed each stay with the keyspace of their first page, and a reader joins only a feed of its own
+ *   shard. So a reader never gets rows of a keyspace that has replaced its own.
  * - A feed never tells a reader that its object was replaced, or that its user is refused. The feed only removes the
  *   reader, which then finds out through an individual read.
  */
@@ -74,9 +76,10 @@ export class GatewayCollectionFollows {
    * reader with `untilRemoved` was told of the removal.
    */
   async serve(followed: FollowedCollection, reader: CollectionSubscriber): Promise<void> {
-    const { route, env } = this.#context;
+    const { env, route: unpinned } = this.#context;
+    const shardOf = unpinned.pin?.();
+    const route = { ...unpinned, as: (user: string) => unpinned.as(user, shardOf) };
     const { caller, position, outlet } = reader;
-    const name = JSON.stringify([followed.type, followed.key, followed.collection]);
     for (let isFirst = true; outlet.isOpen; isFirst = false) {
       while (outlet.isBlocked) await outlet.changed();
       const { born, hasExisted } = position;
@@ -99,8 +102,10 @@ export class GatewayCollectionFollows {
         outlet.send(appears ? { ...reply, object: "exists" } : reply);
       }
       position.after = Math.max(position.after, page.upTo);
+      const name = JSON.stringify([followed.type, followed.key, followed.collection, await shardOf?.(followed.key)]);
       if (position.after < page.last || !outlet.isOpen) continue;
-      const feed = this.#feeds.get(name) ?? new Feed(this.#context, followed, page, () => this.#feeds.delete(name));
+      const onEnd = () => this.#feeds.delete(name);
+      const feed = this.#feeds.get(name) ?? new Feed({ ...this.#context, route }, followed, page, onEnd);
       this.#feeds.set(name, feed);
       const missesRemoval = position.untilRemoved === true && feed.exists !== page.exists;
       if (missesRemoval || (feed.born !== 0 && feed.born !== page.born))
@@ -198,7 +203,9 @@ class Feed implements FollowPosition {
     } catch (error) {
       // The shared read runs in the name of one reader's user, and the error may concern only that user. So give the
       // readers a retryable error instead. Each reader gets its own error when it asks again.
-      failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
+      // After a replacement they must not subscribe again, because they would resume in the replacing keyspace.
+      if (!isOpError(error) || error.code !== "DL_ERR_OBJECT_REPLACED")
+        failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
     }
     stats.upstreams -= 1;
     for (const release of this.#readers.values()) release(failure);
