@@ -10,6 +10,7 @@ import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { MasterStateView } from "../db/index.js";
 import type { QuorumLossAssessment } from "../plan/index.js";
 import {
   assessQuorumLossById,
@@ -74,7 +75,13 @@ export async function recoverShards(context: AdminContext, plan: Plan, request: 
   const suspects = named.size > 0 ? [] : plan.shards.filter((status) => mayBeLost(context.view, status));
   const view = await probeSilentMemberHosts(context, [...named.keys(), ...suspects.map(({ shardId }) => shardId)]);
   const notNow: NotNow[] = [];
-  const recoveries = named.size > 0 ? chosen(view, named, givenUp) : allLost(view, suspects, givenUp, notNow);
+  const lost = named.size > 0 ? chosen(view, named, givenUp) : allLost(view, suspects, givenUp, notNow);
+  const doomed = childrenDeletedByRecovery(
+    view.db,
+    lost.map(({ loss }) => loss.shardId),
+  );
+  const recoveries = lost.filter(({ loss }) => !doomed.some(({ shardId }) => shardId === loss.shardId));
+  notNow.push(...doomed);
   const planHash = hashOf(view, recoveries);
   const hosts = silentHosts(view, recoveries);
   const losing = recoveries.filter(({ loss }) => loss.mayLose || loss.knownLost > 0).map(({ loss }) => loss.shardId);
@@ -102,6 +109,20 @@ export async function recoverShards(context: AdminContext, plan: Plan, request: 
   const { shards } = master.store.view();
   const begun = recoveries.map((r) => toWire(r, shards.get(r.loss.shardId)?.operationId ?? 0));
   return { ...summary, shards: begun, begun: true };
+}
+
+/**
+ * Returns those of the shards that must be left out of the command. Recovering a shard aborts its unpublished split,
+ * which deletes the children. Shard 0 would still open an operation on such a child, and could not restore its own
+ * snapshot once the child is forgotten.
+ */
+export function childrenDeletedByRecovery(db: Pick<MasterStateView, "splits">, shardIds: readonly ShardId[]): NotNow[] {
+  return shardIds.flatMap((parent) => {
+    const split = db.splits.get(parent);
+    const children = split?.stage === "preparing" ? split.children : [];
+    const text = `recovering shard ${parent} aborts its split, which deletes this child`;
+    return children.flatMap(({ shardId }) => (shardIds.includes(shardId) ? { shardId, text } : []));
+  });
 }
 
 function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaId> {
