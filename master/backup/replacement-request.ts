@@ -55,11 +55,12 @@ export async function requestReplacement(context: ReplacementContext, request: R
   const begun = findBegunReplacement(db, request);
   if (begun !== undefined) return progressOf(context, begun);
   const { spec, shardIds: oldShardIds } = requireReplaceable(db, request);
-  const isFirstCall = findTenant(db, { name: nameWhileRestoring(name), isKeyspace }) === undefined;
+  const copyName = nameWhileRestoring(db, { name, isKeyspace, oldShardIds });
+  const isFirstCall = findTenant(db, { name: copyName, isKeyspace }) === undefined;
   if (request.dryRun || isFirstCall) await replacer.checkQuorums(request, oldShardIds);
-  const { shards } = await context.restoreCopy({ ...spec, name: nameWhileRestoring(name) });
+  const { shards } = await context.restoreCopy({ ...spec, name: copyName });
   if (request.dryRun || shards.some(({ waiting }) => waiting !== "")) {
-    const oldName = nameAfterReplacement({ name, oldShardIds });
+    const oldName = nameAfterReplacement(db, { name, isKeyspace, oldShardIds });
     return { shards, finished: false, app: spec.app, oldShardIds: [...oldShardIds], oldName };
   }
   const replacement = { name, isKeyspace, source, oldShardIds, newShardIds: shards.map(({ shardId }) => shardId) };
@@ -114,5 +115,5 @@ function progressOf({ db, replacer }: ReplacementContext, replacement: Replaceme
   const waiting = finished ? "" : `all its voters; ${replacer.problemOf(replacement) ?? step}`;
   const shards = newShardIds.map((shardId) => ({ shardId, hasData: true, waiting }));
   const app = db.shards.get(copyShardIdOf(replacement))?.spec.app ?? "";
-  return { shards, finished, app, oldShardIds: [...oldShardIds], oldName: nameAfterReplacement(replacement) };
+  return { shards, finished, app, oldShardIds: [...oldShardIds], oldName: nameAfterReplacement(db, replacement) };
 }

@@ -15,6 +15,7 @@ import {
   type MasterCommand,
   MasterSnapshotDecoder,
   type MasterState,
+  nameWhileRestoring,
 } from "../db/index.js";
 import { Replacer } from "./replacer.js";
 
@@ -178,4 +179,10 @@ test("the new shard gets the spec and the key that the old one has at the switch
   run.commit({ kind: "tombstoneShard", shardId: 1, ...AUDIT });
   run.commit({ kind: "forgetShards", shardIds: [1] });
   assert.equal(run.stage, undefined);
+});
+
+test("the copies of two tenants with long, similar names get different names", () => {
+  const nameOf = (end: string, shardId: ShardId) =>
+    nameWhileRestoring(fresh(), { name: "a".repeat(100) + end, isKeyspace: true, oldShardIds: [shardId] });
+  assert.notEqual(nameOf("x", 1), nameOf("y", 2));
 });

@@ -26,6 +26,8 @@ export interface StateBeforeCommand {
   readonly host: HostRecord | undefined;
   readonly operation: Operation | undefined;
   readonly replacement: Replacement | undefined;
+  /** The name that the old data of `replacement` gets. */
+  readonly replacedName: string | undefined;
   /** True if the command creates a keyspace that already existed. */
   readonly hadKeyspace: boolean;
   /**
@@ -47,6 +49,7 @@ export function captureStateBeforeCommand(state: MasterState, command: MasterCom
     host,
     operation,
     replacement,
+    replacedName: replacement && nameAfterReplacement(state, replacement),
     hadKeyspace,
     count: isFeatureEnabled(state, "commandsOf09") ? pluralize : alwaysPlural,
   };
@@ -195,7 +198,7 @@ function replacementEvent(c: ReplacementCommand, was: StateBeforeCommand): NewEv
     const why = "it or its restored copy was deleted or renamed; if it is sealed, repeat drumline restore --replace";
     return tell("alert", "replacement.abandoned", `is not replaced, because ${why}`);
   }
-  const old = `its old data is sealed, and kept as ${nameAfterReplacement(replacement)}`;
+  const old = `its old data is sealed, and kept as ${was.replacedName}`;
   const text = `is restored in ${isKeyspace ? "shards" : "shard"} ${newShardIds.join(" ")}`;
   return c.to === "activating" ? tell("warning", "replacement.switched", `${text}; ${old}`) : undefined;
 }

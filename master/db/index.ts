@@ -44,6 +44,7 @@ export {
   nameAfterReplacement,
   nameWhileRestoring,
   type Replacement,
+  type TenantName,
 } from "./state/replacements.js";
 export {
   buildRestoreMarkerKey,

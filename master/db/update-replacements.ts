@@ -11,7 +11,7 @@ import {
   findTenant,
   lastReplacementOf,
   nameAfterReplacement,
-  nameWhileRestoring,
+  nameOfShards,
   type Replacement,
   type ReplacementCommand,
 } from "./state/replacements.js";
@@ -69,7 +69,7 @@ function changedMeanwhile(replacement: Omit<Replacement, "stage">): MasterComman
 function moveShardName(state: MasterState, replacement: Replacement): void {
   const old = state.shards.get(replacement.oldShardIds[0] ?? 0);
   if (old === undefined) return;
-  const name = nameAfterReplacement(replacement);
+  const name = nameAfterReplacement(state, replacement);
   changeShard(state, old.shardId, (shard) => ({ ...shard, spec: { ...shard.spec, name }, clientKey: "" }));
   changeShard(state, copyShardIdOf(replacement), (shard) => ({ ...shard, spec: old.spec, clientKey: old.clientKey }));
 }
@@ -80,10 +80,9 @@ function moveShardName(state: MasterState, replacement: Replacement): void {
  */
 function moveKeyspaceName(state: MasterState, replacement: Replacement): void {
   const { name, oldShardIds, newShardIds } = replacement;
-  const [live, copy] = [state.keyspaces.get(name), state.keyspaces.get(nameWhileRestoring(name))];
+  const [live, copy] = [state.keyspaces.get(name), state.keyspaces.get(nameOfShards(state, true, newShardIds) ?? "")];
   if (live === undefined || copy === undefined) return;
-  let oldName = nameAfterReplacement(replacement);
-  while (state.keyspaces.has(oldName)) oldName += "_";
+  const oldName = nameAfterReplacement(state, replacement);
   const old: KeyspaceRecord = { ...live, name: oldName, spec: { ...live.spec, name: oldName }, isCopy: true };
   state.keyspaces.delete(copy.name);
   state.keyspaces.set(oldName, old);

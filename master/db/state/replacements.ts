@@ -14,6 +14,7 @@ import { type ByteReader, type ByteWriter, MalformedError } from "../../../share
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import { readList, writeList } from "./records.js";
+import { isShardOfUnfinishedRestore } from "./restored-keyspaces.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
@@ -59,6 +60,8 @@ interface Tenants {
   readonly keyspaces: ReadonlyTable<string, KeyspaceRecord>;
 }
 
+type ReplacedTenant = Pick<Replacement, "name" | "isKeyspace" | "oldShardIds">;
+
 interface Replacements {
   readonly replacements: ReadonlyTable<ShardId, Replacement>;
 }
@@ -68,14 +71,40 @@ export function describeTenant({ name, isKeyspace }: TenantName): string {
   return `${isKeyspace ? "keyspace" : "shard"} ${name}`;
 }
 
-/** The name of the restored shard or keyspace, until it takes the name of the live one. */
-export function nameWhileRestoring(name: string): string {
+function restoringPrefixOf(name: string): string {
   return `${name.slice(0, NAME_PREFIX_MAX)}.restoring`;
 }
 
-/** The name that the old shard or keyspace gets. */
-export function nameAfterReplacement({ name, oldShardIds }: Pick<Replacement, "name" | "oldShardIds">): string {
-  return `${name.slice(0, NAME_PREFIX_MAX)}.replaced-${oldShardIds[0]}`;
+/**
+ * The name of the restored shard or keyspace, until it takes the name of the live one. Customers may choose names, so
+ * this skips the names of other tenants. A shortened name gets a shard id, because several tenants can share it.
+ */
+export function nameWhileRestoring(db: Tenants, { name, isKeyspace, oldShardIds }: ReplacedTenant): string {
+  const base = restoringPrefixOf(name) + (name.length > NAME_PREFIX_MAX ? `-${oldShardIds[0]}` : "");
+  for (let n = 1; ; n++) {
+    const candidate = n === 1 ? base : `${base}.${n}`;
+    const holder = findTenant(db, { name: candidate, isKeyspace });
+    if (holder === undefined || isShardOfUnfinishedRestore(db.shards.get(holder.shardIds[0] ?? 0))) return candidate;
+  }
+}
+
+/** The name that the old shard or keyspace has got, or will get. It is never the name of another tenant. */
+export function nameAfterReplacement(db: Tenants, { name, isKeyspace, oldShardIds }: ReplacedTenant): string {
+  const current = nameOfShards(db, isKeyspace, oldShardIds);
+  if (current !== undefined && current !== name) return current;
+  let free = `${name.slice(0, NAME_PREFIX_MAX)}.replaced-${oldShardIds[0]}`;
+  while (findTenant(db, { name: free, isKeyspace }) !== undefined) free += "_";
+  return free;
+}
+
+/** Returns the name of the shard or keyspace that consists of exactly these shards, unless one of them is deleted. */
+export function nameOfShards(db: Tenants, isKeyspace: boolean, shardIds: readonly ShardId[]): string | undefined {
+  if (!shardIds.every((shardId) => db.shards.get(shardId)?.tombstone === false)) return undefined;
+  const [first = 0] = shardIds;
+  const name = isKeyspace
+    ? [...db.keyspaces.values()].find(({ ranges }) => ranges[0]?.shardId === first)?.name
+    : db.shards.get(first)?.spec.name;
+  return name && findTenant(db, { name, isKeyspace })?.shardIds.join() === shardIds.join() ? name : undefined;
 }
 
 /** Returns the spec and the shards that have this name now. A keyspace's shards are in the order of their slots. */
@@ -92,10 +121,8 @@ export function findTenant(
 /** True if the name still leads to the old shards, and the copy still consists of the new shards. */
 export function canMoveName(db: Tenants, replacement: Omit<Replacement, "stage">): boolean {
   const { name, isKeyspace, oldShardIds, newShardIds } = replacement;
-  const has = (holder: string, shardIds: readonly ShardId[]): boolean =>
-    findTenant(db, { name: holder, isKeyspace })?.shardIds.join() === shardIds.join() &&
-    shardIds.every((shardId) => db.shards.get(shardId)?.tombstone === false);
-  return has(name, oldShardIds) && has(nameWhileRestoring(name), newShardIds);
+  const [live, copy] = [oldShardIds, newShardIds].map((shardIds) => nameOfShards(db, isKeyspace, shardIds));
+  return live === name && copy !== name && copy?.startsWith(restoringPrefixOf(name)) === true;
 }
 
 /** Returns the most recent replacement of a shard or keyspace. */
