@@ -38,6 +38,23 @@ test("the next scrape counts a full disk, and the shard that it stops", async ()
   assert.equal(values.get("drumline_master_disks_nearly_full"), 3);
 });
 
+test("a shard that is only moving is not unhealthy, and unfinished replacements are counted", () => {
+  const world = World.ready(4, [{}]);
+  const [hostId = ""] = world.shards.get(1)?.membership.voters.values() ?? [];
+  world.commit({ kind: "drainHosts", hostIds: [hostId], draining: true, reason: "", atMs: world.nowMs });
+  const plan = world.step();
+  assert.equal(plan?.shards[0]?.health, "moving");
+  for (const [id, stage] of (["sealing", "activating", "done"] as const).entries()) {
+    const replacement = { name: `t${id}`, isKeyspace: false, source: "monday", oldShardIds: [], newShardIds: [id] };
+    world.state.replacements.set(id, { ...replacement, stage });
+  }
+  const values = new Map<string, number>();
+  const gauge = (name: string) => ({ set: (value: number) => void values.set(name, value) });
+  updateMasterMetrics(masterOf(world, plan), { gauge } as unknown as Metrics);
+  assert.equal(values.get("drumline_master_shards_unhealthy"), 0);
+  assert.equal(values.get("drumline_master_replacements_open"), 2);
+});
+
 test("scrapes within ten seconds share one capacity forecast", async () => {
   const world = World.ready(3, [{}]);
   const [master, scrapes] = [masterOf(world, world.step()), {}];

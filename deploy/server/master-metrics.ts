@@ -10,6 +10,7 @@ import {
   type CapacityStatus,
   countRepeatedMoves,
   findReplacementHosts,
+  type Plan,
   type PlanView,
 } from "../../master/plan/index.js";
 import { summarizeHostFaults } from "../../master/views/host-notes.js";
@@ -53,11 +54,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: M
     "1 if this master is the leader and scheduling is enabled",
     Number(view !== undefined && mayPlan(view)),
   );
-  set("shards_healthy", "Shards that are fully replicated and healthy", plan?.healthyShards ?? 0);
-  set("shards_unhealthy", "Under-replicated or unhealthy shards", plan?.unhealthyShards ?? 0);
-  set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
-  const crashing = plan?.shards.filter(({ waits }) => waits.some(({ kind }) => kind === "crashesFollow")).length ?? 0;
-  set("shards_crashing_hosts", "Shards that get no new replica, because they seem to crash their hosts", crashing);
+  updateShardHealthMetrics(set, plan);
   const found = view && plan && collectShardWarnings({ view, plan });
   set(
     "shards_refusing_writes",
@@ -71,6 +68,12 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: M
   );
   updateCapacityMetrics(master, metrics, view && plan && { view, plan }, scrapes);
   set("operations_open", "Operations in progress", view?.db.operations.size ?? 0);
+  const replacing = [...(view?.db.replacements.values() ?? [])].filter(({ stage }) => stage !== "done");
+  set(
+    "replacements_open",
+    "Shards and keyspaces whose replacement by a restored copy has not finished",
+    replacing.length,
+  );
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : countRepeatedMoves(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
   set("moves_again", "Recent balancing moves of a shard already moved in the previous hour", again);
@@ -101,6 +104,19 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: M
   set("masters_away", "Masters that the leader cannot reach", silent.length);
   set("masters_empty", "Masters that have lost their data and wait to be replaced", master.emptyMasters.list().length);
   updateHostMetrics(set, view);
+}
+
+function updateShardHealthMetrics(
+  set: (name: string, help: string, value: number) => void,
+  plan: Plan | undefined,
+): void {
+  set("shards_healthy", "Shards that are fully replicated and healthy", plan?.healthyShards ?? 0);
+  const moving = plan?.shards.filter(({ health }) => health === "moving").length ?? 0;
+  const unhealthy = (plan?.unhealthyShards ?? 0) - moving;
+  set("shards_unhealthy", "Under-replicated or unhealthy shards, without those that are only moving", unhealthy);
+  set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
+  const crashing = plan?.shards.filter(({ waits }) => waits.some(({ kind }) => kind === "crashesFollow")).length ?? 0;
+  set("shards_crashing_hosts", "Shards that get no new replica, because they seem to crash their hosts", crashing);
 }
 
 function updateHostMetrics(set: (name: string, help: string, value: number) => void, view: PlanView | undefined): void {
