@@ -268,10 +268,7 @@ export const ERROR_CODES = {
   DL_ERR_OPERATION_OPEN: busy("the shard has an open operation", "wait for it, or cancel it"),
   DL_ERR_SHARD_EXISTS: rejected("another shard has this id, key or name", "use another one"),
   DL_ERR_KEYSPACE_NOT_FOUND: rejected("there is no keyspace of this name", "see drumline keyspace list"),
-  DL_ERR_KEYSPACE_EXISTS: rejected(
-    "a keyspace of this name exists",
-    "use another name, or restore into a new, empty deployment",
-  ),
+  DL_ERR_KEYSPACE_EXISTS: rejected("a keyspace of this name exists", "use the existing keyspace, or another name"),
   DL_ERR_FENCED: rejected(
     "the request is from an older master, start or membership",
     "no action is needed; a newer request replaces this one",

@@ -7,9 +7,10 @@
 
 import { INITIAL_SHARD_DEFAULTS, MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.js";
 import type { Env } from "../../shared/env/env.js";
-import { OpError } from "../../shared/errors.js";
+import { isOpError, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
+import { limitsText } from "../../shared/text/limits-text.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
@@ -112,7 +113,11 @@ export async function createShards(
     const made = madeWith(master.store.view(), clientKey);
     const repeated = withLimits(spec, limitsOfCreation(request.limits, made?.spec));
     if (made !== undefined && !made.tombstone && isSameShardSpec(made.spec, repeated)) return made.shardId;
-    return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
+    return await master.store
+      .commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() })
+      .catch((error) => {
+        throw made?.tombstone === false ? explainOtherSettings(error, made.spec, repeated) : error;
+      });
   };
   const hostIds = new Set<HostId>();
   const created = shardRequests.some((shardRequest) => !isKnown(shardRequest));
@@ -160,6 +165,28 @@ export function withShardDefaults(
  */
 export function limitsOfCreation(given: LimitChangesOnWire, existing: ShardSpec | undefined): ShardLimits | undefined {
   return applyLimitChanges(existing?.limits, limitChangesFromWire(given) ?? {});
+}
+
+/** If a repeated creation was refused because of other settings, returns an error that names them. Else `error`. */
+export function explainOtherSettings(error: unknown, existing: ShardSpec, wanted: ShardSpec): unknown {
+  if (!isOpError(error) || (error.code !== "DL_ERR_SHARD_EXISTS" && error.code !== "DL_ERR_KEYSPACE_EXISTS"))
+    return error;
+  const settingsText = ({ limits, voters, nonVotings, witnesses, placement }: ShardSpec): string[] => [
+    limitsText({ maxBytes: limits?.maxBytes ?? 0 }),
+    limitsText({ maxCallsPerSecond: limits?.maxCallsPerSecond ?? 0 }),
+    limitsText({ access: limits?.access ?? "read-write" }),
+    ...Object.entries({ voters, nonVoters: nonVotings, witnesses, place: placement }).map(
+      ([option, value]) => `${option} ${JSON.stringify(value)}`,
+    ),
+  ];
+  const asked = settingsText(wanted);
+  const differences = settingsText(existing).flatMap((has, at) =>
+    has === asked[at] ? [] : `${has}, not ${asked[at]}`,
+  );
+  if (differences.length === 0 || existing.app !== wanted.app || existing.name !== wanted.name) return error;
+  const [noun, call] = error.code === "DL_ERR_SHARD_EXISTS" ? ["shard", "changeShard"] : ["keyspace", "changeKeyspace"];
+  const what = `${noun} ${existing.name || "of this key"} has ${differences.join("; ")}`;
+  return new OpError(error.code, `${what}: to change that, use ${call} or drumline ${noun} change`);
 }
 
 /**

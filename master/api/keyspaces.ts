@@ -13,7 +13,7 @@ import { limitsText } from "../../shared/text/limits-text.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { LimitChanges } from "../../shared/types/shard-limits.js";
+import { LIMIT_NAMES, type LimitChanges } from "../../shared/types/shard-limits.js";
 import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
 import {
   describeDefaultKeyspaceOnCreate,
@@ -52,6 +52,7 @@ import {
   checkNewShardName,
   checkShardSpec,
   evenVoteCountWarnings,
+  explainOtherSettings,
   hostChooser,
   limitsOfCreation,
   withShardDefaults,
@@ -117,12 +118,9 @@ export async function createKeyspace(
     plan.push(`warning: ${describeUselessAuto(spec.app)}: the keyspace keeps its number of shards`);
   else if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
   if (request.dryRun) return { created: false, plan };
-  await master.store.commit({
-    kind: "createKeyspace",
-    spec,
-    shardIds,
-    ...(isAuto && { isAuto }),
-    atMs: env.wallClockMs(),
+  const command = { kind: "createKeyspace", spec, shardIds, ...(isAuto && { isAuto }) } as const;
+  await master.store.commit({ ...command, atMs: env.wallClockMs() }).catch((error) => {
+    throw explainOtherSettings(error, master.store.view().keyspaces.get(spec.name)?.spec ?? spec, spec);
   });
   master.loop.poke();
   const record = master.store.view().keyspaces.get(spec.name);
@@ -321,7 +319,8 @@ function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
     (field) => field !== "shards" && !MEMBER_AND_PLACEMENT_FIELDS.some((known) => known === field),
   );
   if (unknown !== undefined) throw invalidArgument(`field ${JSON.stringify(unknown)}, ${expected}`);
-  if (fields.length === 0) throw invalidArgument(`no change was specified, ${expected}`);
+  const options = ["voters", "nonVoters", "witnesses", "place", "shards", ...LIMIT_NAMES];
+  if (fields.length === 0) throw invalidArgument(`no change was specified, expected some of ${options.join(", ")}`);
   const named = MEMBER_AND_PLACEMENT_FIELDS.filter((field) => fields.includes(field));
   return Object.fromEntries(named.map((field) => [field, request[field]]));
 }
@@ -344,6 +343,10 @@ export async function deleteKeyspace(
   shardIds.push(...retiredShardsOf(leading.view.db, name));
   const fate = deletesShards ? "are deleted with all their data" : "stay as ordinary shards";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
+  if (!deletesShards)
+    plan.push(
+      "to delete the data too, add --shards; once the keyspace is gone, use drumline shard delete for each shard",
+    );
   plan.push(...describeDefaultKeyspaceOnDelete(leading.view.db, name));
   if (dryRun) return { deleted: false, plan };
   const reason = formatAuditReason(request);

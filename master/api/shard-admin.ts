@@ -162,7 +162,10 @@ export async function updateShard(context: AdminContext, { plan }: LeadingMaster
   // Limits need no host. So they can be set on a shard that lacks a member, for which the forecast would object.
   const forecast = isOnlyLimits ? { lines: [], against: "" } : forecastSpecChange(view, shard, spec);
   const { against } = forecast;
-  const lines = [...(limits === undefined ? [] : [`it gets ${limitsText(limits)}`]), ...forecast.lines];
+  const lines = [
+    ...(limits === undefined ? [] : [`shard ${spec.name || shardId} gets ${limitsText(limits)}`]),
+    ...forecast.lines,
+  ];
   const resizing = voteChangeWarnings(shard.spec, spec);
   const advice = [
     ...resizing,

@@ -1,6 +1,15 @@
-/** Selects events of the masters' log by shard, host and time, and converts them into the messages of the admin API. */
+/** Selects events of the masters' log by tenant, host and time, and converts them into the messages of the admin API. */
+import { OpError } from "../../shared/errors.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { EventRecord, MasterStateView, ShardOutage } from "../db/index.js";
+import {
+  describeTenant,
+  type EventRecord,
+  findTenant,
+  type MasterStateView,
+  retiredShardsOf,
+  type ShardOutage,
+  type TenantName,
+} from "../db/index.js";
 import { describeOutages } from "../outages/index.js";
 
 const EVENTS_MAX = 1_000;
@@ -13,6 +22,9 @@ export interface EventQuery {
   readonly after: number;
   readonly limit: number;
   readonly shardId?: ShardId;
+  /** The name by which the caller has found `shardId`. It adds the shards that this one has replaced. */
+  readonly shardName?: string;
+  readonly keyspace?: string;
   readonly hostId?: HostId;
   readonly sinceMs?: number;
   readonly untilMs?: number;
@@ -42,7 +54,9 @@ export function buildEventListReply({ db }: { readonly db: MasterStateView }, qu
 }
 
 /** Returns the matching events, newest first. An outage matches a period if any part of it lies within that period. */
-function select(db: MasterStateView, { after, shardId, hostId, sinceMs = 0, untilMs }: EventQuery): Selected[] {
+function select(db: MasterStateView, query: EventQuery): Selected[] {
+  const { after, hostId, sinceMs = 0, untilMs } = query;
+  const scopes = scopesOf(db, query);
   const overlaps = (fromMs: number, toMs: number): boolean => toMs >= sinceMs && (!untilMs || fromMs <= untilMs);
   /** The end that later events record for each shard's outage. Only a query with `sinceMs` needs it. */
   const endsMs = new Map<ShardId, number>();
@@ -54,13 +68,55 @@ function select(db: MasterStateView, { after, shardId, hostId, sinceMs = 0, unti
     if (hostId && !isAboutHost(event, hostId)) continue;
     const outages = all.filter(
       (one) =>
-        (!shardId || one.shardId === shardId) &&
+        scopes.every(({ shardIds }) => shardIds.has(one.shardId)) &&
         overlaps(one.beganAtMs, one.endedAtMs || (endsMs.get(one.shardId) ?? Number.POSITIVE_INFINITY)),
     );
-    const isMatch = (!shardId || event.subject === `shard:${shardId}`) && overlaps(event.atMs, event.atMs);
+    const isMatch =
+      scopes.every(({ shardIds, events }) => events.has(event) || shardIds.has(shardIdOf(event))) &&
+      overlaps(event.atMs, event.atMs);
     if (all.length > 0 ? outages.length > 0 : isMatch) selected.push({ event, outages });
   }
   return selected;
+}
+
+/** What a filter by shard or keyspace selects: the events of these shards, and some further events. */
+interface Scope {
+  readonly shardIds: ReadonlySet<ShardId>;
+  readonly events: ReadonlySet<EventRecord>;
+}
+
+/** Throws DL_ERR_KEYSPACE_NOT_FOUND for a keyspace that neither exists nor has events. */
+function scopesOf(db: MasterStateView, { shardId, shardName, keyspace }: EventQuery): Scope[] {
+  const scopes: Scope[] = [];
+  if (shardId && shardName) scopes.push(scopeOfTenant(db, { name: shardName, isKeyspace: false }, [shardId]));
+  else if (shardId) scopes.push({ shardIds: new Set([shardId]), events: new Set() });
+  if (!keyspace) return scopes;
+  const scope = scopeOfTenant(db, { name: keyspace, isKeyspace: true }, retiredShardsOf(db, keyspace));
+  if (scope.events.size > 0 || db.keyspaces.has(keyspace)) return [...scopes, scope];
+  throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(keyspace.slice(0, 128)));
+}
+
+/**
+ * A stored event has no field for a name. But the events of keyspaces and replacements begin with the tenant
+ * (master/db/events.ts), and that wording is fixed, because all masters must store the same text.
+ */
+function scopeOfTenant(db: MasterStateView, tenant: TenantName, known: readonly ShardId[]): Scope {
+  const beginnings = [":", ",", " "].map((end) => describeTenant(tenant) + end);
+  const events = db.events.filter(({ kind, text }) =>
+    kind === "shard.created"
+      ? text.startsWith(`of ${describeTenant(tenant)},`)
+      : /^(keyspace|replacement|copy)\./.test(kind) && beginnings.some((start) => text.startsWith(start)),
+  );
+  const replaced = [...db.replacements.values()].flatMap(({ name, isKeyspace, oldShardIds }) =>
+    name === tenant.name && isKeyspace === tenant.isKeyspace ? oldShardIds : [],
+  );
+  const shardIds = [...known, ...(findTenant(db, tenant)?.shardIds ?? []), ...replaced, ...events.map(shardIdOf)];
+  return { shardIds: new Set(shardIds.filter((shardId) => shardId !== 0)), events: new Set(events) };
+}
+
+/** The shard that is the event's subject, or 0. */
+function shardIdOf({ subject }: EventRecord): ShardId {
+  return Number(SHARD_SUBJECT.exec(subject)?.[1] ?? 0);
 }
 
 /** Host ids are UUIDs, so a text contains one only where it names that host. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { invalidConfig } from "./arguments.js";
-import { BOOLEAN, CALL_RULES, internal, narrowing, nested, OptionTable, STRING } from "./option-table.js";
+import { BOOLEAN, CALL_RULES, internal, narrowing, nested, OptionTable, oneOf, STRING } from "./option-table.js";
 
 const CALL = new OptionTable({ ...CALL_RULES, token: STRING, isRemote: internal(BOOLEAN) });
 const LIST = new OptionTable({ prefix: narrowing(STRING), after: STRING });
@@ -20,6 +20,7 @@ test("a value of the wrong type is refused, and a possible secret is not shown",
   assertRefused(CALL, { timeoutMs: "secret" }, /timeoutMs is a string, expected a number$/);
   assertRefused(CALL, { token: 1234 }, /token is a number, expected a string$/);
   assertRefused(CALL, { signal: new AbortController() }, /expected an AbortSignal/);
+  assertRefused(new OptionTable({ access: oneOf("read-only") }), { access: "readonly" }, /access is "readonly", exp/);
   assertRefused(CALL, { signal: null }, /signal is null/);
 });
 

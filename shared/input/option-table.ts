@@ -15,6 +15,8 @@ export interface OptionRule {
   /** Completes the message "x is a string, expected …". */
   readonly expected: string;
   readonly accepts: (value: unknown) => boolean;
+  /** True if the option takes one of a few words. It holds no secret then, so an error shows a wrong string. */
+  readonly isKeyword?: boolean;
   /** Refuses `undefined`, because without the option the call would read, change or be allowed more. */
   readonly narrows?: boolean;
   /** Keeps the option's name out of messages. */
@@ -98,7 +100,8 @@ export class OptionTable<Options> {
     }
     if (!rule.accepts(value)) {
       // A number in place of a string may be a password.
-      const shown = typeof value === "number" && rule.accepts("text") ? "a number" : describe(value);
+      const hidden = typeof value === "number" && rule.accepts("text") ? "a number" : describe(value);
+      const shown = rule.isKeyword === true && typeof value === "string" ? JSON.stringify(value.slice(0, 40)) : hidden;
       return `${path}${name} is ${shown}, expected ${rule.expected}`;
     }
     return rule.table === undefined ? undefined : rule.table.#problemOf(value, `${path}${name}.`);
@@ -160,7 +163,8 @@ export function integerFrom(least: number): OptionRule {
 }
 
 export function oneOf(...values: readonly string[]): OptionRule {
-  return rule(values.map((value) => `"${value}"`).join(" or "), (value) => values.some((known) => known === value));
+  const expected = values.map((value) => `"${value}"`).join(" or ");
+  return { ...rule(expected, (value) => values.some((known) => known === value)), isKeyword: true };
 }
 
 export function either(first: OptionRule, second: OptionRule): OptionRule {

@@ -283,18 +283,19 @@ export async function showOperation(output: Output, admin: MasterClient, word: s
 export interface EventFlags {
   readonly after?: string;
   readonly shard?: string;
+  readonly keyspace?: string;
   readonly host?: string;
   readonly since?: string;
   readonly until?: string;
 }
 
 export async function showEvents(output: Output, admin: MasterClient, flags: EventFlags): Promise<void> {
-  const { after = "0", shard, host } = flags;
+  const { after = "0", shard, keyspace, host } = flags;
   const nowMs = Date.now();
   const [since, until] = [parsePastTime("--since", flags.since, nowMs), parsePastTime("--until", flags.until, nowMs)];
   if (since !== undefined && until !== undefined && since > until)
     throw invalidArgument(`--since ${flags.since} is later than --until ${flags.until}: swap them`);
-  const filters = omitUndefinedProperties({ shard, host, since, until });
+  const filters = omitUndefinedProperties({ shard, keyspace, host, since, until });
   const shown = await admin.events({ after: parseIdArgument("after", after), ...filters });
   await output.learnNames(shown);
   if (output.json) {

@@ -42,6 +42,11 @@ test("one shard is backed up and replaced; its old data is sealed and kept, and 
   await assert.rejects(b.d.get(old, "plan"), SEALED);
   assert.match(await b.ok("shard", "list"), /acme\.replaced-\d+ .*sealed: shard acme was restored/);
   assert.equal(await masters.createShard({ app: "kv", name: "acme", key: "acme", voters: 1 }), restored);
+  const again = masters.createShard({ app: "kv", name: "acme", key: "acme", voters: 1, access: "none" });
+  await assert.rejects(again, codeIs("DL_ERR_SHARD_EXISTS", /has access read-write, not access none: .*changeShard/));
+  assert.match(await b.ok("events", "--shard", "acme"), /shard\.created.*replacement\.begun.*replacement\.switched/s);
+  assert.doesNotMatch(await b.ok("events", "--shard", "acme"), /globex/);
+  assert.match(await b.ok("shard", "change", "acme", "--max-bytes", "1GB"), /shard acme gets maxBytes 1.0 GB/);
   await eventually("the restored shard runs whileLeader", () => runs.some(({ shardId }) => shardId === restored));
   const running = runs.filter(({ signal }) => !signal.aborted).map(({ shardId }) => shardId);
   assert.deepEqual(running, [other, restored]);
@@ -57,4 +62,32 @@ test("one shard is backed up and replaced; its old data is sealed and kept, and 
   assert.match(await tenants.fails(...fromExport, "--shard", "globex"), /the export is of shard \d+, but shard globex/);
   await b.ok(...fromExport, "--as", "acme");
   assert.equal(await b.d.get(await masters.shardId("acme"), "plan"), "bad");
+});
+
+test("a keyspace is replaced although other tenants have its temporary names, and keeps its signup and events", async (t) => {
+  const tenants = await Tenants.open(t, 1);
+  const { b, masters } = tenants;
+  const signUp = (name: string) => masters.createKeyspace(name, { app: "kv", shards: 1, voters: 1, maxBytes: "20MB" });
+  await eventually("a keyspace", () => signUp("acme"));
+  const old = (await masters.waitForKeyspace("acme")).shards[0]?.shardId;
+  const others = ["acme.restoring", `acme.replaced-${old}`];
+  for (const name of others) await signUp(name);
+  const { directory } = await masters.backup({ to: b.d.pathOf("backups"), keyspace: "acme" });
+  const { oldName } = await masters.backups.restore({ from: directory, keyspace: "acme", replace: true });
+  assert.equal(oldName, `acme.replaced-${old}_`);
+  assert.match((await masters.detailed.deleteKeyspace(oldName, { dryRun: true })).plan.join(), /add --shards/);
+  await masters.deleteKeyspace(oldName, { deleteShards: true });
+  assert.deepEqual((await masters.keyspaces()).map(({ name }) => name).sort(), ["acme", ...others].sort());
+
+  await signUp("acme");
+  await masters.changeKeyspace("acme", { maxBytes: "50MB" });
+  await assert.rejects(signUp("acme"), codeIs("DL_ERR_KEYSPACE_EXISTS", /50 MB, not maxBytes 20 MB: .*changeKeyspace/));
+  await assert.rejects(masters.changeKeyspace("acme", {}), /nonVoters, witnesses, place, shards, maxBytes/);
+  const moved = masters.changeKeyspace("acme", { place: ["member=1;pool=acme"] });
+  await assert.rejects(moved, codeIs("DL_ERR_UNSAFE", /1 without pool=acme/));
+
+  const events = await b.ok("events", "--keyspace", "acme");
+  assert.match(events, /keyspace\.created.*shard\.created.*replacement\.switched.*keyspace\.changed/s);
+  assert.doesNotMatch(events, /keyspace acme\.restoring/);
+  assert.match(await tenants.fails("events", "--keyspace", "acm"), /DL_ERR_KEYSPACE_NOT_FOUND/);
 });

@@ -106,6 +106,7 @@ export function addOperatorCommands(program: Command, run: CliActionWrapper): vo
     .description("show recent events")
     .option("--after <sequence>", "show only events after this sequence number")
     .option("--shard <shard>", "show only events about this shard")
+    .option("--keyspace <name>", "show only events about this keyspace and its shards")
     .option("--host <host>", "show only events about this host")
     .option("--since <time>", "show only events since this time, such as 14:05, or 2h for two hours ago")
     .option("--until <time>", "show only events until this time")

@@ -192,7 +192,9 @@ export function whyHostCannotTakeReplica(
 ): HostPlacementObstacle | undefined {
   if (host.removed) return { kind: "state", name: "Removed" };
   const isTaken = request.taken.has(host.hostId);
-  if (isTaken && !isClearing(ctx, host.hostId, request)) return { kind: "taken" };
+  // If the present hosts break a rule, that rule is why another host is needed. So name it first.
+  if (isTaken && !isClearing(ctx, host.hostId, request))
+    return findUnmetFilters(ctx, host, request) ?? { kind: "taken" };
   if (!host.admitted) return { kind: "notAdmitted" };
   if (host.draining) return { kind: "draining" };
   if (isHostTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
@@ -278,6 +280,19 @@ export function findReservationObstacle(
   return isBarred ? { kind: "reserved" } : undefined;
 }
 
+/** Returns the labels that the shard's rules require of this replica's host, if the host lacks them. */
+function findUnmetFilters(
+  ctx: PlanContext,
+  host: HostRecord,
+  { spec, role, slot }: Pick<PlacementRequest, "spec" | "role" | "slot">,
+): HostPlacementObstacle | undefined {
+  if (slot !== undefined && !matchesHostFilters(host, slot.filters))
+    return { kind: "filters", name: formatHostFilters(slot.filters) };
+  if (role !== "voter" || spec.placement.length === 0) return undefined;
+  const { voters } = ctx.rules(spec);
+  return matchesHostFilters(host, voters) ? undefined : { kind: "filters", name: formatHostFilters(voters) };
+}
+
 /**
  * Returns the reservation or the mandatory placement rule that the replica would break on this host, or undefined if it
  * breaks none.
@@ -285,17 +300,15 @@ export function findReservationObstacle(
 export function findBrokenPlacementRule(
   ctx: PlanContext,
   host: HostRecord,
-  { spec, role, slot, staying }: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
+  request: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
 ): HostPlacementObstacle | undefined {
+  const { spec, role, slot, staying } = request;
   const reservation = findReservationObstacle(ctx, host, spec);
   if (reservation !== undefined) return reservation;
   if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return { kind: "notCovered" };
-  if (slot !== undefined && !matchesHostFilters(host, slot.filters))
-    return { kind: "filters", name: formatHostFilters(slot.filters) };
-  if (role !== "voter" || spec.placement.length === 0) return undefined;
-  const { voters, vary } = ctx.rules(spec);
-  if (!matchesHostFilters(host, voters)) return { kind: "filters", name: formatHostFilters(voters) };
-  for (const { key, strict } of vary) {
+  const unmet = findUnmetFilters(ctx, host, request);
+  if (unmet !== undefined || role !== "voter" || spec.placement.length === 0) return unmet;
+  for (const { key, strict } of ctx.rules(spec).vary) {
     if (!strict) continue;
     const value = hostLabelValue(host, key);
     if (value === undefined) return { kind: "noLabel", name: key };

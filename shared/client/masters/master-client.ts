@@ -699,11 +699,12 @@ export class MasterClient {
   /** Returns the events of the masters that match all given filters, oldest first. */
   async events(options?: EventListOptions): Promise<readonly MasterEvent[]> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.events);
-    const { after = 0, shard, host, since, until } = options ?? {};
+    const { after = 0, shard, keyspace = "", host, since, until } = options ?? {};
     const shardId = shard === undefined ? 0 : await resolveShardRef(ask, shard);
     const [hostId = ""] = host === undefined ? [] : await lookUpHostIds(ask, [host]);
     const period = { sinceMs: since?.getTime() ?? 0, untilMs: until?.getTime() ?? 0 };
-    return (await ask(MASTER_SERVICE.listEvents, { after, shardId, hostId, ...period })).events.map(eventFromWire);
+    const tenant = { shardId, shardName: typeof shard === "string" && !/^\d+$/.test(shard) ? shard : "", keyspace };
+    return (await ask(MASTER_SERVICE.listEvents, { after, ...tenant, hostId, ...period })).events.map(eventFromWire);
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */

@@ -133,6 +133,7 @@ export const MASTER_OPTIONS = {
     ...CALL_RULES,
     after: NUMBER,
     shard: narrowing(SHARD),
+    keyspace: narrowing(NAME),
     host: narrowing(NAME),
     since: DATE,
     until: DATE,

@@ -589,8 +589,10 @@ export interface MastersRecovery {
 export interface EventListOptions extends ClientCallOptions {
   /** The sequence number of the last event that the caller has seen. */
   readonly after?: number;
-  /** A shard's id or name. */
+  /** A shard's id or name. A name also selects the shards that had it before a replacement. */
   readonly shard?: number | string;
+  /** A keyspace's name. It also selects the keyspace's shards, including replaced ones. */
+  readonly keyspace?: string;
   /** A host's id, name or Raft address. An outage matches the hosts of all shards that its event covers. */
   readonly host?: string;
   /** An outage matches if any part of it lies between `since` and `until`. */
