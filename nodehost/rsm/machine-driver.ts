@@ -77,6 +77,16 @@ export class TestSnapshotFiles implements SnapshotFiles {
   }
 }
 
+/** The built-in functions that `update` must not call. Some builds of Node have no `Temporal`. */
+function nondeterministicFunctions(): (readonly [owner: object, key: string, name: string])[] {
+  const now: object = Reflect.get(globalThis, "Temporal")?.Now ?? {};
+  return [
+    [Math, "random", "Math.random"],
+    [Date, "now", "Date.now"],
+    ...Object.getOwnPropertyNames(now).map((key) => [now, key, `Temporal.Now.${key}`] as const),
+  ];
+}
+
 /** Calls the methods of one state machine in a test, and collects its violations of the contract in `found`. */
 export class StateMachineTestDriver {
   readonly machine: StateMachineWithKind;
@@ -198,22 +208,19 @@ export class StateMachineTestDriver {
 
   /** Detects use of clock and randomness in the synchronous part of an update. */
   #watched<T>(call: () => T): T {
-    const { random } = Math;
-    const { now } = Date;
-    const watch = (name: string, real: () => number): (() => number) => {
-      return () => {
+    const restores = nondeterministicFunctions().map(([owner, key, name]) => {
+      const real = Reflect.get(owner, key);
+      Reflect.set(owner, key, (...args: unknown[]) => {
         const caller = callerOf(new Error());
         if (!isPackage(caller)) this.#note(`update uses ${name}: replicas will differ (${caller})`);
-        return real();
-      };
-    };
-    Math.random = watch("Math.random", random);
-    Date.now = watch("Date.now", now);
+        return Reflect.apply(real, owner, args);
+      });
+      return () => Reflect.set(owner, key, real);
+    });
     try {
       return this.#clockAheadMs === undefined ? call() : this.#withOwnDate(this.#clockAheadMs, call);
     } finally {
-      Math.random = random;
-      Date.now = now;
+      for (const restore of restores) restore();
     }
   }
 

@@ -66,6 +66,17 @@ test("finds randomness and the clock", async () => {
     memory(() => new Timed()),
     /Date\.now/,
   );
+  // Two runs agree about the date, so only watching the call finds it.
+  class Dated extends LogMachine {
+    override update(entry: SmEntry): Result | Promise<Result> {
+      this.applied.push(String(Reflect.get(globalThis, "Temporal").Now.plainDateISO("UTC")));
+      return super.update(entry);
+    }
+  }
+  await found(
+    memory(() => new Dated()),
+    /update uses Temporal\.Now\.plainDateISO: .*machine-kit\.test/,
+  );
 });
 
 test("reading the current time through Date is a problem if it reaches the state, and otherwise a warning", async (t) => {

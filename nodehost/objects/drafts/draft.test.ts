@@ -39,6 +39,8 @@ const initial = (): State => ({
 type Step = (state: State, n: number) => void;
 const item = (n: number): Item => ({ id: n, tags: [`new${n}`] });
 const at = <T>(list: readonly T[], n: number): T | undefined => list[n % Math.max(list.length, 1)];
+/** Calls a method that the types of ES2025 lack. */
+const invoke = (target: object, name: string, ...args: unknown[]) => Reflect.get(target, name).apply(target, args);
 
 /** Each changes the state in a way that applications do. */
 const STEPS: Readonly<Record<string, Step>> = {
@@ -83,6 +85,17 @@ const STEPS: Readonly<Record<string, Step>> = {
   },
   see: (s, n) => s.seen.add(n % 5),
   byte: (s, n) => (s.bytes[n % 3] = n),
+  inserted: (s, n) => (invoke(s.names, "getOrInsert", `k${n % 3}`, { n }).n += 1),
+  computed: (s, n) => (invoke(s.names, "getOrInsertComputed", `k${n % 3}`, () => ({ n })).n += 1),
+  union: (s, n) => (s.seen = n % 2 === 0 ? s.seen.union(new Set([n])) : new Set([n]).union(s.seen)),
+  helpers: (s, n) => {
+    for (const one of s.names.values().drop(1)) one.n += n;
+  },
+  grouped: (s, n) =>
+    Map.groupBy(s.items, ({ id }) => id % 2)
+      .get(n % 2)?.[0]
+      ?.tags.push("g"),
+  base64: (s, n) => invoke(s.bytes, "setFromBase64", btoa(String.fromCharCode(n))),
   fresh: (s, n) => {
     const list: Item[] = [];
     s["extra"] = list;
@@ -121,6 +134,17 @@ test("a draft leads to the state that the same command gives on a plain object",
     }),
     { numRuns: volume(2_000, 100_000) },
   ));
+});
+
+test("no built-in method of a Map or Set bypasses the draft", () => {
+  const { names, seen } = new Draft(initial(), true).state as State;
+  for (const [view, { prototype }] of [
+    [names, Map],
+    [seen, Set],
+  ] as const) {
+    const isInherited = (name: string): boolean => !Object.hasOwn(Object.getPrototypeOf(view), name);
+    assert.deepEqual(Object.getOwnPropertyNames(prototype).filter(isInherited), []);
+  }
 });
 
 test("null, an object or a collection takes the place of undefined", () => {

@@ -33,6 +33,7 @@ const MAKERS: Record<string, () => unknown> = {
   "an id": () => randomUUID(),
   "a random number": () => Math.random(),
   milliseconds: () => clockMs,
+  nanoseconds: () => BigInt(clockMs) * 1_000_000n,
   seconds: () => Math.floor(clockMs / 1_000),
   "a Date in a Map": () => new Map([["at", new Date(clockMs)]]),
   "a day": () => new Date(clockMs).toISOString().slice(0, 10),

@@ -40,7 +40,8 @@ function timesIn(value: unknown, found: Set<number | string>): Set<number | stri
     if (TIME_IN_STRING.test(value)) found.add(value);
   } else if (typeof value === "number" || typeof value === "bigint" || isDate(value)) {
     const time = isDate(value) ? epochMsOfDate(value) : Number(value);
-    if (isPresent(time) || isPresent(time / 1_000)) found.add(time);
+    // A time may be in seconds, in milliseconds, or in the nanoseconds of `Temporal`.
+    if (isPresent(time) || isPresent(time / 1e3) || isPresent(time / 1e9)) found.add(time);
   } else if (typeof value === "object" && value !== null && !isBytes(value)) {
     const parts = isMap(value) || isSet(value) || Array.isArray(value) ? value : Object.entries(value);
     for (const part of parts) timesIn(part, found);
