@@ -20,10 +20,10 @@ startUp(role);
 // With the default of four threads a log write could wait behind four slow file operations.
 process.env.UV_THREADPOOL_SIZE ??= "16";
 
-// From Node 22 on, cached compiled code makes later starts a third faster. The cache depends on V8's flags, so it is
-// enabled only after they are set.
+// Cached compiled code makes later starts a third faster. The cache depends on V8's flags, so it is enabled only
+// after they are set.
 const cache = process.env.NODE_COMPILE_CACHE ?? cacheDirectory(tmpdir());
-if (cache !== undefined) enableCompileCache?.(cache);
+if (cache !== undefined) enableCompileCache(cache);
 
 const root = join(__dirname, "..", "..");
 const main = join(root, "dist", "deploy", "cli", "main.js");

@@ -3,8 +3,7 @@
  * so a server behaves the same however it was started. The library never calls it.
  *
  * The flags are set at run time. That works because V8 reads them at each use, and it is needed because NODE_OPTIONS
- * does not accept them. A flag that the user gives to Node stays in force. V8 prints a warning for an unknown flag, so
- * each flag is set only on the versions of Node that have it.
+ * does not accept them. A flag that the user gives to Node stays in force.
  */
 "use strict";
 
@@ -21,7 +20,6 @@ const ROLES = new Map([
   ["dev", "server"],
   ["demo", "server"],
 ]);
-const NODE_MAJOR = Number.parseInt(process.versions.node, 10);
 const SMALL_MACHINE_BYTES = 2 ** 30;
 /**
  * The heap may grow by `percent` between two full collections, but at least by `bytesMin`. New buffers count as growth,
@@ -41,7 +39,7 @@ function isSmallMachine() {
 
 /** Sets V8's flags for this process. `role` is "host", "server" (any other long-running process) or "command". */
 function startUp(role) {
-  if (role !== "command") collectBuffersYoung();
+  if (role !== "command" && !isSmallMachine()) countBuffersWithHeap();
   if (role === "host" && !isSmallMachine()) keepOptimizedCode();
   limitGarbageWithDataOnDisk();
 }
@@ -55,24 +53,20 @@ function setFlag(flag) {
 }
 
 /**
- * Makes V8 free short-lived buffers in collections of the young generation. V8 starts such a collection when the young
- * buffers reach four times the capacity that this flag sets. With the default capacity of Node 24 that is too late,
- * because a collection of the whole heap is always triggered first.
+ * Makes V8 count buffers as growth of the heap. By default, about every 100 MiB of new buffers start a collection of the
+ * whole heap, however large it is, and even if a collection of the young generation would free them.
  */
-function collectBuffersYoung() {
-  if (NODE_MAJOR === 24 && !isGiven(/new[-_]space/)) setFlag("--scavenger-max-new-space-capacity-mb=4");
+function countBuffersWithHeap() {
+  if (!isGiven(/external[-_]memory/)) setFlag("--external-memory-accounted-in-global-limit");
 }
 
 /**
  * Keeps V8 from deoptimizing an idle host. In an idle process, V8's memory reducer frees the shapes of short-lived
- * objects, and discards the code that was optimized for them. Node 24 can run the reducer without that effect. The
- * other versions can only turn the reducer off, which leaves the garbage to the next ordinary collection. Node 20
- * cannot turn it off after start-up.
+ * objects, and discards the code that was optimized for them. Turning the reducer off leaves the garbage to the next
+ * ordinary collection.
  */
 function keepOptimizedCode() {
-  if (isGiven(/memory[-_]reducer/)) return;
-  if (NODE_MAJOR === 24) setFlag("--no-memory-reducer-favors-memory");
-  else if (NODE_MAJOR === 22 || NODE_MAJOR === 26) setFlag("--memory-reducer-gc-count=0");
+  if (!isGiven(/memory[-_]reducer/)) setFlag("--memory-reducer-gc-count=0");
 }
 
 /**

@@ -1,14 +1,13 @@
 /**
- * Limits V8's young generation in the servers that the `drumline` command runs. From Node 23 on, V8 lets it grow to
- * four times its limit in earlier versions, which makes a host no faster. V8 reads the flag for this limit only at its
- * start, so the process replaces itself with a new Node of the same pid. Its children inherit the flag with
- * NODE_OPTIONS.
+ * Limits V8's young generation in the servers that the `drumline` command runs. By default V8 lets it grow to twice
+ * this limit, which takes more memory. V8 reads the flag for the limit only at its start, so the process replaces itself
+ * with a new Node of the same pid. Its children inherit the flag with NODE_OPTIONS.
  */
 "use strict";
 
 const { isSmallMachine } = require("./start-up.cjs");
 
-/** Sets the same limit that Node 20 and 22 have by default. Halving it saves little more memory, and may cost speed. */
+/** Halving this size again saves little more memory, and may cost speed. */
 const FLAG = "--max-semi-space-size=16";
 /**
  * Matches flags that rule out a restart of Node: the user has chosen a size, or uses a debugger whose connection would
@@ -24,7 +23,7 @@ const DESCRIPTOR_PATH = /\/dev\/fd\/|\/proc\/self\/fd\//;
 function serverVariables() {
   const { NODE_OPTIONS: options = "" } = process.env;
   // A machine with little memory needs no flag, because V8 does not choose a larger young generation there.
-  if (Number.parseInt(process.versions.node, 10) < 23 || isSmallMachine()) return undefined;
+  if (isSmallMachine()) return undefined;
   return OWN_FLAGS.test(`${options} ${process.execArgv}`) ? undefined : { NODE_OPTIONS: `${options} ${FLAG}`.trim() };
 }
 

@@ -20,7 +20,7 @@ const HEAPS_SHARE = 0.75;
  * semi-space, up to `SEMI_SPACE_MIB_MAX`.
  */
 const SEMI_SPACES = 3;
-const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 : 64;
+const SEMI_SPACE_MIB_MAX = 32;
 
 /**
  * Derives the limit of the old generation from `wholeBytes`, the limit of both generations together. V8 reports only
@@ -51,8 +51,7 @@ const usedBytes = (): number => oldSpacesBytes("space_used_size");
 
 /** The memory of this container, or else of the machine. */
 export function containerOrMachineMemoryBytes(): number {
-  // If there is no container limit, `constrainedMemory` returns 0, undefined or a huge number, depending on the Node
-  // version.
+  // If there is no container limit, `constrainedMemory` returns 0 or a huge number.
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 }
 

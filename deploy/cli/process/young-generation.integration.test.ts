@@ -1,4 +1,4 @@
-/** The heap that the `drumline` command gives its servers (deploy/launcher/young-generation.cjs). Only Node 23 and later change it. */
+/** The heap that the `drumline` command gives its servers (deploy/launcher/young-generation.cjs and start-up.cjs). */
 import assert from "node:assert/strict";
 import { type StdioOptions, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -61,18 +61,26 @@ test("a server that needs an inherited file descriptor does not re-execute Node"
   assert.equal((await heapOf(["nodehost", "--config", "/dev/fd/63"])).whole, byDefault);
 });
 
-test("a server frees short-lived buffers with its young generation", async () => {
+test("buffers rarely make a server collect a large heap", async () => {
   const probe = join(await tempDir(), "buffers.cjs");
   writeFileSync(
     probe,
     `process.on("exit", () => {
+  const live = Array.from({ length: 200 }, () => new Array(1e5).fill(0));
   const profiler = new (require("node:v8").GCProfiler)();
   profiler.start();
-  for (let i = 0; i < 512; i++) Buffer.allocUnsafeSlow(${MIB});
-  console.log(profiler.stop().statistics.filter(({ gcType }) => gcType === "Scavenge").length);
+  for (let i = 0; i < 1024; i++) live[200 + (i % 100)] = Buffer.allocUnsafeSlow(${MIB});
+  console.log(profiler.stop().statistics.filter(({ gcType }) => gcType === "MarkSweepCompact").length);
 });`,
   );
-  const child = spawn(process.execPath, ["--require", probe, COMMAND, "nodehost", "--help"]);
-  const scavenges = Number((await text(child.stdout)).trim().split("\n").at(-1));
-  assert.ok(scavenges >= 6, `${scavenges} scavenges`);
+  const fullCollections = async (...flags: string[]): Promise<number> => {
+    // Without background threads, the count does not depend on the load of the machine.
+    const args = [...flags, "--single-threaded-gc", "--require", probe, COMMAND, "nodehost", "--help"];
+    return Number((await text(spawn(process.execPath, args).stdout)).trim().split("\n").at(-1));
+  };
+  const [server, plain] = [
+    await fullCollections(),
+    await fullCollections("--no-external-memory-accounted-in-global-limit"),
+  ];
+  assert.ok(2 * server < plain, `${server} full collections, and ${plain} without the flag`);
 });
