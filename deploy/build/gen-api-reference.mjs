@@ -9,11 +9,10 @@
  */
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { Application, Converter, ReflectionKind as Kind, makeRecursiveVisitor, TypeScript as ts } from "typedoc";
 import { MarkdownPageEvent, MarkdownTheme, MarkdownThemeContext, ModuleRouter } from "typedoc-plugin-markdown";
 
-const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
+const root = resolve(import.meta.dirname, "..", "..");
 const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 /**
@@ -277,10 +276,10 @@ const app = await Application.bootstrapWithPlugins(
 );
 const compiler = {
   module: ts.ModuleKind.NodeNext,
-  target: ts.ScriptTarget.ES2023,
+  target: ts.ScriptTarget.ES2025,
   strict: true,
   types: ["node"],
-  lib: ["lib.es2023.d.ts", "lib.esnext.disposable.d.ts"],
+  lib: ["lib.es2025.d.ts", "lib.esnext.disposable.d.ts"],
 };
 app.options.setCompilerOptions(
   entries.map(({ file }) => file),

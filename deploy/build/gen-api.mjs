@@ -12,11 +12,10 @@
  */
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import ts from "typescript";
 import { defaultLines } from "./option-defaults.mjs";
 
-const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
+const root = resolve(import.meta.dirname, "..", "..");
 const ENTRIES = [
   ["drumline", "nodehost/index.d.ts"],
   ["drumline/client", "shared/client/index.d.ts"],
@@ -72,8 +71,8 @@ class Report {
       options: {
         module: ts.ModuleKind.NodeNext,
         moduleResolution: ts.ModuleResolutionKind.NodeNext,
-        target: ts.ScriptTarget.ES2023,
-        lib: ["lib.es2023.d.ts", "lib.esnext.disposable.d.ts"],
+        target: ts.ScriptTarget.ES2025,
+        lib: ["lib.es2025.d.ts", "lib.esnext.disposable.d.ts"],
         types: ["node"],
         typeRoots: [join(root, "node_modules/@types")],
         strict: true,

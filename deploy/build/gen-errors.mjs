@@ -8,9 +8,9 @@
  */
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 
-const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
+const root = resolve(import.meta.dirname, "..", "..");
 
 const HEAD = `# Error codes
 

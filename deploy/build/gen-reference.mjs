@@ -10,9 +10,9 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 
-const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
+const root = resolve(import.meta.dirname, "..", "..");
 const [flag, from] = process.argv.slice(2);
 const print = flag === "--print";
 const dist = print ? resolve(from) : join(root, "dist");

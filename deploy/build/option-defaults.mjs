@@ -12,7 +12,7 @@ import { join } from "node:path";
 import ts from "typescript";
 
 const FOLDERS = ["deploy/server", "master", "nodehost", "shared"];
-const PARSING = { languageVersion: ts.ScriptTarget.ES2023, jsDocParsingMode: ts.JSDocParsingMode.ParseNone };
+const PARSING = { languageVersion: ts.ScriptTarget.ES2025, jsDocParsingMode: ts.JSDocParsingMode.ParseNone };
 const OPERATORS = {
   "*": (a, b) => a * b,
   "/": (a, b) => a / b,

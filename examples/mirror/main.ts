@@ -1,25 +1,21 @@
 /** Sums the carts of a shop with SQL, in a mirror that stops and continues. `npm run example mirror` */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
 import { open } from "drumline/server";
-import { hasSqlite, NEEDS_NODE, sqlite } from "../sql/machine.js";
 import { mirror } from "./mirror.js";
 import { Cart } from "./objects.js";
-
-if (!hasSqlite) {
-  console.error(NEEDS_NODE);
-  process.exit(1);
-}
 
 const directory = mkdtempSync(join(tmpdir(), "drumline-mirror-"));
 const drumline = await open({ objects: [Cart], data: join(directory, "data"), shards: 3, changeLog: true });
 
 async function report(when: string): Promise<void> {
-  const db = new (sqlite().DatabaseSync)(join(directory, "mirror.db"));
+  const db = new DatabaseSync(join(directory, "mirror.db"));
   // A service would stay in this loop.
   for await (const _caughtUp of mirror(drumline, db)) break;
-  const sums = db.prepare("SELECT row, sum(value ->> 'count') AS count FROM rows GROUP BY row").all({});
+  const sums = db.prepare("SELECT row, sum(value ->> 'count') AS count FROM rows GROUP BY row").all();
   console.log(`${when}: ${sums.map(({ row, count }) => `${count} ${row}`).join(", ")}`);
   db.close();
 }

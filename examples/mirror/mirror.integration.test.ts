@@ -1,14 +1,12 @@
 import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { TestObjects } from "drumline/objects/testing";
-import { hasSqlite, NEEDS_NODE, sqlite } from "../sql/machine.js";
 import { mirror } from "./mirror.js";
 import { Cart } from "./objects.js";
 
-const skip = hasSqlite ? false : NEEDS_NODE;
-
-test("the mirror follows rows and removals, and starts again after a gap", { skip }, async (t) => {
-  const db = new (sqlite().DatabaseSync)(":memory:");
+test("the mirror follows rows and removals, and starts again after a gap", async (t) => {
+  const db = new DatabaseSync(":memory:");
   t.after(() => db.close());
   const mirrored = async (objects: TestObjects) => {
     for await (const _caughtUp of mirror(objects, db)) break;

@@ -1,8 +1,9 @@
 /** Keeps all objects and rows of a keyspace in two tables of SQLite, with their values as JSON. */
+
+import type { DatabaseSync, SQLInputValue } from "node:sqlite";
 import { setTimeout } from "node:timers/promises";
 import { isOpError } from "drumline";
 import { type ChangeBatch, type FeedClient, valueToJson } from "drumline/objects";
-import type { Database, SqlValue } from "../sql/machine.js";
 
 const SCHEMA = `
   PRAGMA journal_mode = WAL;
@@ -11,7 +12,7 @@ const SCHEMA = `
   CREATE TABLE IF NOT EXISTS feed (id PRIMARY KEY, cursor);`;
 
 /** Continues where the database stopped, and yields each time that it has caught up. */
-export async function* mirror(drumline: FeedClient, db: Database, signal?: AbortSignal): AsyncGenerator<void> {
+export async function* mirror(drumline: FeedClient, db: DatabaseSync, signal?: AbortSignal): AsyncGenerator<void> {
   db.exec(SCHEMA);
   const apply = prepareApply(db);
   for (;;) {
@@ -33,10 +34,10 @@ export async function* mirror(drumline: FeedClient, db: Database, signal?: Abort
   }
 }
 
-function prepareApply(db: Database): (batch: ChangeBatch) => void {
+function prepareApply(db: DatabaseSync): (batch: ChangeBatch) => void {
   const prepare = (sql: string) => {
     const statement = db.prepare(sql);
-    return (...values: SqlValue[]) => statement.all({}, ...values);
+    return (...values: SQLInputValue[]) => statement.all(...values);
   };
   const putObject = prepare("REPLACE INTO objects VALUES (?, ?, ?, ?)");
   const putRow = prepare("REPLACE INTO rows VALUES (?, ?, ?, ?, ?, ?)");
@@ -64,7 +65,7 @@ function prepareApply(db: Database): (batch: ChangeBatch) => void {
   };
 }
 
-function inTransaction(db: Database, write: () => void): void {
+function inTransaction(db: DatabaseSync, write: () => void): void {
   db.exec("BEGIN");
   try {
     write();

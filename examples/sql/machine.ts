@@ -12,7 +12,11 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
+import { backup, DatabaseSync, type StatementSync } from "node:sqlite";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "drumline";
+
+export type SqlValue = string | number | bigint | Uint8Array | null;
+export type Row = Readonly<Record<string, SqlValue>>;
 
 /**
  * One statement, or a list of statements that share their parameters and succeed or fail together.
@@ -148,18 +152,18 @@ export class SqlMachine implements OnDiskStateMachine {
   }
 
   /** A further connection keeps seeing this moment while its transaction is open. The first read begins that. */
-  prepareSnapshot(): Database {
-    const reader = new (sqlite().DatabaseSync)(this.#file, { readOnly: true });
+  prepareSnapshot(): DatabaseSync {
+    const reader = new DatabaseSync(this.#file, { readOnly: true });
     reader.exec("BEGIN; SELECT entry FROM applied");
     return reader;
   }
 
   /** The snapshot is a database file, with the index in it. SQLite makes the copy outside of this thread. */
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
-    const [reader, copy] = [prepared as Database, `${this.#file}.saved`];
+    const [reader, copy] = [prepared as DatabaseSync, `${this.#file}.saved`];
     try {
       signal.throwIfAborted();
-      await sqlite().backup(reader, copy);
+      await backup(reader, copy);
       for await (const chunk of createReadStream(copy, { signal })) await sink.write(chunk);
     } finally {
       reader.close();
@@ -218,16 +222,16 @@ async function flush(file: string): Promise<void> {
 
 /** A connection to a SQLite database, with its prepared statements. */
 class Connection {
-  #database: Database | undefined;
-  readonly #prepared = new Map<string, Statement>();
+  #database: DatabaseSync | undefined;
+  readonly #prepared = new Map<string, StatementSync>();
 
-  get database(): Database {
+  get database(): DatabaseSync {
     if (this.#database === undefined) throw new Error("the database is not open");
     return this.#database;
   }
 
   open(file: string, options: { readonly readOnly: boolean }): void {
-    this.#database = new (sqlite().DatabaseSync)(file, options);
+    this.#database = new DatabaseSync(file, options);
   }
 
   all(sql: string, ...values: Call["values"]): Row[] {
@@ -238,7 +242,7 @@ class Connection {
     return this.prepare(sql).all(named, ...values);
   }
 
-  prepare(sql: string): Statement {
+  prepare(sql: string): StatementSync {
     const known = this.#prepared.get(sql);
     if (known !== undefined) return known;
     const statement = this.database.prepare(sql);
@@ -264,7 +268,7 @@ class Connection {
 const PARAMETERS_MAX = 1_000;
 const USAGE = `a call must be a JSON array: a name, and then up to ${PARAMETERS_MAX} values or one object of named values`;
 
-/** The types of Node 20 lack these features. */
+/** The types of ES2025 lack these features. */
 const json = JSON as unknown as {
   parse(text: string, revive: (key: string, value: unknown, context: { source?: string }) => unknown): unknown;
   rawJSON(text: string): unknown;
@@ -323,41 +327,4 @@ function revive(_key: string, value: unknown, { source = "" }: { source?: string
 
 function isValue(value: unknown): value is SqlValue {
   return value === null || value instanceof Uint8Array || ["string", "number", "bigint"].includes(typeof value);
-}
-
-// The parts of `node:sqlite` that this file uses, because the types of Node 20 lack them.
-
-export type SqlValue = string | number | bigint | Uint8Array | null;
-export type Row = Readonly<Record<string, SqlValue>>;
-
-interface Statement {
-  readonly sourceSQL: string;
-  all(named: Row, ...values: SqlValue[]): Row[];
-  iterate(): Iterable<Row>;
-  setReadBigInts(enabled: boolean): void;
-  setAllowBareNamedParameters(enabled: boolean): void;
-  setAllowUnknownNamedParameters(enabled: boolean): void;
-}
-
-export interface Database {
-  readonly isTransaction: boolean;
-  exec(sql: string): void;
-  prepare(sql: string): Statement;
-  close(): void;
-}
-
-interface Sqlite {
-  DatabaseSync: new (path: string, options?: { readonly readOnly: boolean }) => Database;
-  backup(source: Database, path: string): Promise<unknown>;
-}
-
-export const NEEDS_NODE = `This example needs Node 22.16 or newer, with node:sqlite. This is Node ${process.versions.node}.`;
-
-const found = process.getBuiltinModule("node:sqlite") as Partial<Sqlite> | undefined;
-
-export const hasSqlite = found?.backup !== undefined;
-
-export function sqlite(): Sqlite {
-  if (!hasSqlite) throw new Error(NEEDS_NODE);
-  return found as Sqlite;
 }

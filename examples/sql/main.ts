@@ -6,13 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { MasterClient, ShardClient, ShardRegistry } from "drumline/client";
 import { openDeployment } from "../deployment.js";
-import { hasSqlite, NEEDS_NODE } from "./machine.js";
 import { Queues } from "./queues.js";
-
-if (!hasSqlite) {
-  console.error(NEEDS_NODE);
-  process.exit(1);
-}
 
 const PATIENT = { timeoutMs: 60_000 };
 const NAMES = Array.from({ length: 30 }, (_, at) => `queue-${at}`);

@@ -209,7 +209,7 @@ export function* registeredHosts(db: MasterStateView, wallClockMs: number): Gene
     const maintenance = host.maintenanceUntilMs > wallClockMs;
     const acknowledged = host.acknowledgedAtMs > 0;
     const { zone = "", machine = "" } = host.labels;
-    // No spread here: in Node 20, a spread with additional keys takes microseconds, and this runs for every host.
+    // No spread here: a literal is faster, and this runs for every host.
     yield {
       hostId,
       raftAddress,

@@ -64,7 +64,7 @@ export class LmdbCheckProcess {
     [this.#stdout, this.#stderr] = ["", ""];
     this.#killAfter(LIMITS.lmdbWalkMs, "ref");
     signal.addEventListener("abort", this.#kill);
-    // The child reads lines with `readline`, which in Node 24 also ends a line at an unescaped U+2028 in the path.
+    // The child reads lines with `readline`, which also ends a line at an unescaped U+2028 in the path.
     this.#child.stdin?.write(`${escapeJsonForDisplay(JSON.stringify(request))}\n`);
     const result = await new Promise<LmdbCheckResult>((resolve) => {
       this.#settle = resolve;

@@ -56,7 +56,7 @@ test("a table that grows during its check passes it", async (t) => {
   await checked;
 });
 
-// In Node 24, `readline` ends a line at U+2028 and U+2029 too.
+// `readline` ends a line at U+2028 and U+2029 too.
 test("a table passes its check if its path contains line separators", async (t) => {
   const { table } = await filled(t, {}, "a\u2028b\u2029c\nd");
   await table.check(NEVER);

@@ -246,7 +246,7 @@ export class BusCore implements Bus {
     const wasConnected = this.#link !== undefined;
     this.#link = undefined;
     // `#closing` must be set before the calls below, whose callbacks may call `close` again.
-    const { promise, settle } = deferred();
+    const { promise, resolve } = Promise.withResolvers<void>();
     this.#closing = promise;
     this.#expiry?.cancel();
     this.#subscribers.clear();
@@ -255,7 +255,7 @@ export class BusCore implements Bus {
     this.#readiness.failAll(closed);
     if (wasConnected) this.#notify();
     this.#listeners.clear();
-    settle(this.#onClose());
+    resolve(this.#onClose());
     return promise;
   }
 
@@ -358,12 +358,4 @@ function checkWait(options: RequestOptions): void {
   if (options.signal?.aborted === true) {
     throw new OpError("DL_ERR_CANCELED", "canceled before it was sent", { outcome: "rejected" });
   }
-}
-
-function deferred(): { promise: Promise<void>; settle: (by: Promise<void>) => void } {
-  let settle: (by: Promise<void>) => void = () => {};
-  const promise = new Promise<void>((resolve) => {
-    settle = resolve;
-  });
-  return { promise, settle };
 }

@@ -25,13 +25,6 @@ const RESERVE = { slabs: 0.5, calls: 100 };
  */
 const SMALL_POOL_BYTES = 16 * 1024 * 1024;
 
-/** TypeScript declares resizable buffers only together with methods that Node 20 lacks. */
-type ResizableBuffer = ArrayBuffer & { resize(bytes: number): void };
-const ResizableBuffer = ArrayBuffer as unknown as new (
-  bytes: number,
-  options: { maxByteLength: number },
-) => ResizableBuffer;
-
 /** `length` bytes of `slab`, from the offset `start` on. Only the pool changes the fields. */
 export class Block {
   readonly length: number;
@@ -127,11 +120,11 @@ class SizeClass {
  * makes each access many times slower.
  */
 function createSlab(): Uint8Array {
-  return new Uint8Array(new ResizableBuffer(SLAB_BYTES, { maxByteLength: SLAB_BYTES }), 0, SLAB_BYTES);
+  return new Uint8Array(new ArrayBuffer(SLAB_BYTES, { maxByteLength: SLAB_BYTES }), 0, SLAB_BYTES);
 }
 
 function freeSlab(slab: Uint8Array | undefined): void {
-  (defined(slab, "a slab to free").buffer as ResizableBuffer).resize(0);
+  (defined(slab, "a slab to free").buffer as ArrayBuffer).resize(0);
 }
 
 /** Allocates and frees blocks. */

@@ -24,18 +24,14 @@ test("directories and files are not readable by other users of the machine", asy
   }
 });
 
-test("the space of a disk is counted in fragments, where Node reports their size", async (t) => {
-  let sizes: object = { bsize: 1024 * 1024, frsize: 4096 };
+test("the space of a disk is counted in fragments", async (t) => {
   const statfs = t.mock.method(fs, "statfs", (_: string, done: (error: null, stats: object) => void) =>
-    done(null, { blocks: 100, bfree: 15, bavail: 10, ...sizes }),
+    done(null, { blocks: 100, bfree: 15, bavail: 10, bsize: 1024 * 1024, frsize: 4096 }),
   );
   syncBuiltinESMExports();
   t.after(() => {
     statfs.mock.restore();
     syncBuiltinESMExports();
   });
-  const expected = { freeBytes: 10 * 4096, sizeBytes: 95 * 4096 };
-  assert.deepEqual(await readDiskSpace("."), expected);
-  sizes = { bsize: 4096 };
-  assert.deepEqual(await readDiskSpace("."), expected);
+  assert.deepEqual(await readDiskSpace("."), { freeBytes: 10 * 4096, sizeBytes: 95 * 4096 });
 });

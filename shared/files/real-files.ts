@@ -29,14 +29,11 @@ export function createRealFiles(): Files {
  * Returns the size and free space of a file system. As in `df`, blocks that are reserved for root are not part of the
  * size.
  *
- * `statfs` counts blocks of `frsize` bytes. Older versions of Node do not report `frsize`, so `bsize` is the fallback.
- * The two are usually equal, but on virtiofs `bsize` is 256 times as large.
+ * `statfs` counts blocks of `frsize` bytes. `bsize` is usually the same, but on virtiofs it is 256 times as large.
  */
 export async function readDiskSpace(path: string): Promise<DiskSpace> {
-  const stats = await call<fs.StatsFs & { readonly frsize?: number }>((done) => fs.statfs(path, done));
-  const { bavail, bfree, blocks } = stats;
-  const blockBytes = stats.frsize || stats.bsize;
-  return { freeBytes: bavail * blockBytes, sizeBytes: (blocks - bfree + bavail) * blockBytes };
+  const { bavail, bfree, blocks, frsize } = await call<fs.StatsFs>((done) => fs.statfs(path, done));
+  return { freeBytes: bavail * frsize, sizeBytes: (blocks - bfree + bavail) * frsize };
 }
 
 class RealFiles implements Files {

@@ -11,9 +11,9 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { warnPatchIneffective } from "./no-effect.js";
 
 /**
- * An AsyncResource keeps its inherited stores under symbols with these names. Up to Node 22, each AsyncLocalStorage has
- * its own symbol. From Node 24 on, all storages share one symbol. The inherited stores are cleared directly, because
- * Node has no function that exits all storages.
+ * An AsyncResource keeps its inherited stores under symbols with these names. All storages share `context_frame`,
+ * unless Node runs with `--no-async-context-frame`. The inherited stores are cleared directly, because Node has no
+ * function that exits all storages.
  */
 const INHERITED: readonly unknown[] = ["kResourceStore", "context_frame"];
 
@@ -45,10 +45,6 @@ export function inEmptyContext<T>(run: () => T): T {
  */
 export function warnIfAsyncContextLeaks(): void {
   const probe = new AsyncLocalStorage<true>();
-  // Up to Node 22, `probe.run` would slow down all promises of the process, so avoid it. In those versions, a field of
-  // `probe` holds the symbol under which its stores are kept. It is enough to check that this symbol's name is in
-  // `INHERITED`.
-  if (Object.values(probe).some(isInherited)) return;
   const leaks = probe.run(true, () => inEmptyContext(() => probe.getStore()));
   probe.disable();
   if (leaks)

@@ -96,30 +96,11 @@ function pathOf({ url = "" }: IncomingMessage): string {
 /** Calls `claim` just before Node decides whether a request is an upgrade. Returns a function that undoes this. */
 function claimUpgrades(server: Server, claim: Claim): () => void {
   const before: unknown = Reflect.get(server, "shouldUpgradeCallback");
-  if (typeof before !== "function") return claimInParsers(server, claim);
+  // A server that speaks only HTTP/2 has no upgrades.
+  if (typeof before !== "function") return () => {};
   const decide: Claim = (request) => claim(request) || Reflect.apply(before, server, [request]);
   Reflect.set(server, "shouldUpgradeCallback", decide);
   return () => {
     if (Reflect.get(server, "shouldUpgradeCallback") === decide) Reflect.set(server, "shouldUpgradeCallback", before);
   };
-}
-
-/**
- * Implements `claimUpgrades` for versions of Node without `shouldUpgradeCallback`. Those versions decide in
- * `onIncoming` of the connection's parser, based on the number of `upgrade` listeners. Connections that are already
- * open can be ignored, because a browser opens a new connection for a WebSocket.
- */
-function claimInParsers(server: Server, claim: Claim): () => void {
-  const onConnection = (socket: Duplex): void => {
-    const parser: { onIncoming(request: IncomingMessage, ...rest: unknown[]): unknown } | null | undefined =
-      Reflect.get(socket, "parser");
-    if (parser === undefined || parser === null) return;
-    const { onIncoming } = parser;
-    parser.onIncoming = (request, ...rest) => {
-      if (Reflect.get(request, "upgrade") === true) claim(request);
-      return onIncoming.call(parser, request, ...rest);
-    };
-  };
-  server.on("connection", onConnection).on("secureConnection", onConnection);
-  return () => void server.off("connection", onConnection).off("secureConnection", onConnection);
 }

@@ -13,7 +13,6 @@ import { HANG_MS } from "../../test/kit/wait.js";
 import { interceptServerPath } from "./intercept.js";
 
 const urlOf = (path: string): string => JSON.stringify(new URL(`../../${path}.js`, import.meta.url).href);
-const MAJOR = Number.parseInt(process.versions.node, 10);
 
 async function run(program: string, flags: readonly string[] = []): Promise<{ stdout: string; stderr: string }> {
   const args = [...flags, "--input-type=module", "-e", program];
@@ -42,7 +41,6 @@ test("a process that only calls connect gets no global patch", async (t) => {
     const state = () => [
       Object.getOwnPropertyDescriptor(process, "emit"),
       process.emit,
-      queueMicrotask,
       Reflect.ownKeys(process).filter((key) => String(key).includes("drumline")),
     ];
     const before = state();
@@ -81,27 +79,21 @@ test("a host warns if Node has renamed the symbols of its contexts", async () =>
   assert.deepEqual(await warnings(program), ["Leaving async contexts"]);
 });
 
-test("no check warns in an ordinary process, and none makes Node track its promises", async () => {
+test("no check warns in an ordinary process", async () => {
   const program = `
     import assert from "node:assert/strict";
-    import { AsyncLocalStorage } from "node:async_hooks";
-    const { run } = AsyncLocalStorage.prototype;
-    if (${MAJOR < 24}) AsyncLocalStorage.prototype.run = () => assert.fail("a storage is used");
     (await import(${urlOf("shared/patches/empty-context")})).warnIfAsyncContextLeaks();
-    AsyncLocalStorage.prototype.run = run;
     assert.ok((await import(${urlOf("shared/patches/interrupt")})).checkWatchdogCanInterrupt());
     ${TWO_EFFECTS}`;
   assert.deepEqual(await warnings(program), []);
 });
 
-test("the first effect warns if its errors can pass the wrappers", async () => {
+test("the first effect warns if its errors can pass the wrapper", async () => {
   const lock = (object: string, name: string): string =>
     `Object.defineProperty(${object}, "${name}", { value: ${object}.${name}, writable: false, configurable: false });`;
   assert.deepEqual(await warnings(lock("process", "emit") + TWO_EFFECTS), ["Wrapping process.emit"]);
   const capture = "process.setUncaughtExceptionCaptureCallback(() => process.exit(1));";
   assert.deepEqual(await warnings(capture + TWO_EFFECTS), ["Wrapping process.emit"]);
-  const expected = MAJOR < 24 ? ["Wrapping queueMicrotask"] : [];
-  assert.deepEqual(await warnings(lock("globalThis", "queueMicrotask") + TWO_EFFECTS), expected);
 });
 
 test("the watchdog warns if the inspector cannot reach its host", async () => {
@@ -111,11 +103,7 @@ test("the watchdog warns if the inspector cannot reach its host", async () => {
     watchdog.begin("room.say");
     watchdog.close();
   })`;
-  const permissions = [
-    MAJOR < 22 ? "--experimental-permission" : "--permission",
-    "--allow-fs-read=*",
-    "--allow-worker",
-  ];
+  const permissions = ["--permission", "--allow-fs-read=*", "--allow-worker"];
   assert.deepEqual(await warnings(watch, permissions), expected);
   const inThread = `new (await import("node:worker_threads")).Worker(${JSON.stringify(watch)}, { eval: true, execArgv: [] })`;
   assert.deepEqual(await warnings(inThread), expected);
@@ -125,9 +113,7 @@ test("attach warns once if the WebSockets of browser clients reach the server's 
   const server = createServer((_, response) => response.end());
   const address = await listening(t, server);
   t.after(interceptServerPath(server, "/objects", { onUpgrade: assert.ifError, onClientRequest: assert.ifError }));
-  if ("shouldUpgradeCallback" in server) server.shouldUpgradeCallback = () => false;
-  // The last listener is the one that patches the parser.
-  else server.off("connection", server.listeners("connection").at(-1) as () => void);
+  Reflect.set(server, "shouldUpgradeCallback", () => false);
   const warn = t.mock.method(process, "emitWarning", () => {});
   const counts: number[] = [];
   for (const connection of ["close", "Upgrade", "Upgrade"]) {

@@ -37,8 +37,6 @@ type Callable = (...args: never[]) => unknown;
  * does not point to the function that holds it.
  */
 const WRAPPER = Symbol.for("drumline.wrapper");
-/** True before Node 24, where an exception from a microtask is reported outside the microtask's async context. */
-const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
 
 /** Returns the process-wide AsyncLocalStorage of effects, and creates it on first use. */
 export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
@@ -48,29 +46,23 @@ export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
 }
 
 /**
- * Wraps `process.emit`, unless it is already wrapped. Before Node 24, does the same for `queueMicrotask`. Call this
- * function before each attempt of an effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
+ * Wraps `process.emit`, unless it is already wrapped. Call this function before each attempt of an effect, because
+ * `Object.defineProperty` may have removed the wrapper.
  */
 export function interceptUnhandledEffectErrors<Scope>(storage: EffectContextStorage<Scope>): void {
   if (!guardsEmit()) guardEmit(storage);
-  if (!guardsMicrotasks()) guardMicrotasks(storage);
 }
 
-/** Warns if unhandled errors of effects can bypass the wrappers. Call it after `interceptUnhandledEffectErrors`. */
+/** Warns if unhandled errors of effects can bypass the wrapper. Call it after `interceptUnhandledEffectErrors`. */
 export function checkEffectErrorInterception(): void {
   const consequence = "an error that an effect leaves unhandled is treated as an error of the application";
   // With a capture callback, which `node:domain` and the REPL set, Node emits no `uncaughtException`.
   if (!guardsEmit() || process.hasUncaughtExceptionCaptureCallback())
     warnPatchIneffective("Wrapping process.emit", consequence);
-  if (!guardsMicrotasks()) warnPatchIneffective("Wrapping queueMicrotask", consequence);
 }
 
 function guardsEmit(): boolean {
   return isWrapper(Object.getOwnPropertyDescriptor(process, "emit")?.get);
-}
-
-function guardsMicrotasks(): boolean {
-  return !LOSES_MICROTASKS || isWrapper(globalThis.queueMicrotask);
 }
 
 function guardEmit<Scope>(storage: EffectContextStorage<Scope>): void {
@@ -99,25 +91,6 @@ function guardedEmit<Scope>(storage: EffectContextStorage<Scope>, emit: Callable
     if (event === "exit") store?.scope.mark();
     return Reflect.apply(emit, this, args);
   });
-}
-
-function guardMicrotasks<Scope>(storage: EffectContextStorage<Scope>): void {
-  const queue = globalThis.queueMicrotask;
-  const queueMicrotask = (call: () => void): void => {
-    const store = storage.getStore();
-    if (store === undefined || typeof call !== "function") {
-      queue(call);
-      return;
-    }
-    queue(() => {
-      try {
-        call();
-      } catch (error) {
-        storage.run(undefined, () => store.scopes.onStray(store.scope, error, "uncaughtException"));
-      }
-    });
-  };
-  Reflect.set(globalThis, "queueMicrotask", asWrapper(queueMicrotask));
 }
 
 function asWrapper<Wrapper extends Callable>(wrapper: Wrapper): Wrapper {

@@ -167,8 +167,8 @@ test("an invalid error trailer gives an unknown outcome, without an exception", 
 });
 
 test("a canceled call rejects on this side and aborts the handler on the other", async () => {
-  const { promise: entered, resolve: enter } = withResolvers();
-  const { promise: left, resolve: leave } = withResolvers();
+  const { promise: entered, resolve: enter } = Promise.withResolvers<void>();
+  const { promise: left, resolve: leave } = Promise.withResolvers<void>();
   const propose = async (_request: unknown, context: { signal: AbortSignal }) => {
     context.signal.addEventListener("abort", () => leave());
     enter();
@@ -213,7 +213,7 @@ test("a stream delivers all messages, ends, and fails with an OpError", async ()
 });
 
 test("leaving a stream aborts the handler", async () => {
-  const { promise: ended, resolve: end } = withResolvers();
+  const { promise: ended, resolve: end } = Promise.withResolvers<void>();
   async function* updates(_request: unknown, context: { signal: AbortSignal }) {
     try {
       for (let term = 1; !context.signal.aborted; term++) {
@@ -250,12 +250,4 @@ test("the tables name exactly the methods of the .proto files", () => {
 
 function failure(from: ReturnType<typeof errorToGrpcStatus>) {
   return Object.assign(new Error(from.details), from);
-}
-
-function withResolvers() {
-  let resolve: () => void = () => {};
-  const promise = new Promise<void>((done) => {
-    resolve = done;
-  });
-  return { promise, resolve };
 }

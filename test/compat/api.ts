@@ -59,7 +59,7 @@ export function parseApi(report: string): Api {
     }
   }
   const source = declared.map(([, text], at) => `type T${at} = ${text};`).join("\n");
-  const file = ts.createSourceFile("api.ts", source, ts.ScriptTarget.ES2023, true);
+  const file = ts.createSourceFile("api.ts", source, ts.ScriptTarget.ES2025, true);
   const types = new Map<string, ts.TypeNode>();
   file.statements.forEach((statement, at) => {
     const [name] = declared[at] ?? [];

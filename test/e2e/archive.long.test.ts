@@ -1,11 +1,12 @@
 /** The archive on real processes under deposits, with the commands and programs of the manual as they are printed. */
+
 import assert from "node:assert/strict";
 import { mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { hasSqlite, NEEDS_NODE, sqlite } from "../../examples/sql/machine.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { exportOf, joined, marksOf, readerOf } from "../kit/archives.js";
 import { skipWithoutRclone, startBucket } from "../kit/bucket.js";
@@ -135,13 +136,11 @@ for (const place of ["its directory", "a bucket"]) {
   });
 }
 
-test("the guide's mirror and the printed lines continue after a kill", {
-  skip: !hasSqlite && NEEDS_NODE,
-}, async (t) => {
+test("the guide's mirror and the printed lines continue after a kill", {}, async (t) => {
   const { bank, client, depositors } = await open(t, 200, 2);
   saveFiles(bank.dir, { "mirror.mjs": printed(GUIDE, "mirror.db").replace("127.0.0.1:7501", bank.address) });
   const mirrored = (): Map<unknown, unknown> => {
-    const db = new (sqlite().DatabaseSync)(join(bank.dir, "mirror.db"), { readOnly: true });
+    const db = new DatabaseSync(join(bank.dir, "mirror.db"), { readOnly: true });
     try {
       return new Map(
         db

@@ -8,7 +8,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { DiskStore } from "../../examples/disk-store.js";
-import { hasSqlite, NEEDS_NODE } from "../../examples/sql/machine.js";
 import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { runProgram } from "../kit/child.js";
 import { tempDir } from "../kit/temp.js";
@@ -70,7 +69,7 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
 const cwd = findTrees().root;
 
 for (const [name, shows] of Object.entries(SHOWS)) {
-  test(`example ${name}`, { skip: ["sql", "mirror"].includes(name) && !hasSqlite && NEEDS_NODE }, async () => {
+  test(`example ${name}`, async () => {
     const main = fileURLToPath(new URL("../../examples/main.js", import.meta.url));
     const { code, lines, errors } = await runProgram([main, name], { cwd, stallMs: 180_000 });
     assert.equal(code, 0, errors);

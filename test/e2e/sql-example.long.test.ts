@@ -1,25 +1,14 @@
 /** The state machine of the example `sql`. examples.long.test.ts and sql-service.long.test.ts run the example itself. */
+
 import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { type TestContext, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { app } from "../../examples/sql/app.js";
-import {
-  hasSqlite,
-  NEEDS_NODE,
-  REFUSED,
-  type Row,
-  type Schema,
-  SqlMachine,
-  type SqlValue,
-  sqlite,
-} from "../../examples/sql/machine.js";
+import { REFUSED, type Row, type Schema, SqlMachine, type SqlValue } from "../../examples/sql/machine.js";
 import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
-import { runProgram } from "../kit/child.js";
 import { tempDir } from "../kit/temp.js";
-import { HANG_MS } from "../kit/wait.js";
 
-const skip = hasSqlite ? false : NEEDS_NODE;
 const callOf = (...parts: unknown[]): Buffer => Buffer.from(JSON.stringify(parts));
 /** The schema of this example up to release 0.8. */
 const LIBRARY: Schema = {
@@ -58,7 +47,7 @@ const WRONG = [
   callOf("addBook", 9),
 ];
 
-test("the machine passes the conformance kit", { skip }, async () => {
+test("the machine passes the conformance kit", async () => {
   const queue = "mail";
   const commands = [
     ...["a", "b", "c"].map((body) => callOf("push", { queue, body })),
@@ -75,7 +64,7 @@ test("the machine passes the conformance kit", { skip }, async () => {
   assert.deepEqual(await checkStateMachine(app, commands, kitDirectories(await tempDir())), []);
 });
 
-test("a wrong command is refused, and leaves the others of its batch alone", { skip }, async (t) => {
+test("a wrong command is refused, and leaves the others of its batch alone", async (t) => {
   const machine = new SqlMachine(LIBRARY, await tempDir());
   t.after(() => machine.close());
   await machine.open();
@@ -88,7 +77,7 @@ test("a wrong command is refused, and leaves the others of its batch alone", { s
   assert.throws(() => machine.lookup('["lend",1]'), /must begin with one of shelves/);
 });
 
-test("a copy of a book moves only between two books that exist", { skip }, async (t) => {
+test("a copy of a book moves only between two books that exist", async (t) => {
   const machine = new SqlMachine(LIBRARY, await tempDir());
   t.after(() => machine.close());
   await machine.open();
@@ -99,9 +88,9 @@ test("a copy of a book moves only between two books that exist", { skip }, async
   assert.deepEqual(changed.slice(-moves.length), [0, 0, 0, 2]);
 });
 
-test("the database of the example in 0.6 opens with its rows and its index", { skip }, async (t) => {
+test("the database of the example in 0.6 opens with its rows and its index", async (t) => {
   const dataDir = await tempDir();
-  const old = new (sqlite().DatabaseSync)(`${dataDir}/data.db`);
+  const old = new DatabaseSync(`${dataDir}/data.db`);
   old.exec(`PRAGMA journal_mode = WAL;
     CREATE TABLE books (id INTEGER PRIMARY KEY, shelf TEXT NOT NULL, copies INTEGER NOT NULL CHECK (copies >= 0)) STRICT;
     CREATE TABLE applied AS SELECT 7 AS entry;
@@ -128,7 +117,7 @@ async function openMachine(t: TestContext, schema: Schema, directory?: string) {
   return { machine, apply };
 }
 
-test("old code, new code and a later replay agree on each command of a rolling release", { skip }, async (t) => {
+test("old code, new code and a later replay agree on each command of a rolling release", async (t) => {
   const v1 = {
     tables: "CREATE TABLE accounts (cents INTEGER)",
     commands: { open: "INSERT INTO accounts VALUES (?)" },
@@ -160,7 +149,7 @@ test("old code, new code and a later replay agree on each command of a rolling r
   assert.equal(joined.machine.lookup('["cents"]'), '[{"cents":7}]');
 });
 
-test("a query cannot write, and a string with two statements is refused", { skip }, async (t) => {
+test("a query cannot write, and a string with two statements is refused", async (t) => {
   const insert = "INSERT INTO notes VALUES (1) RETURNING id";
   const queries = { insert, all: "SELECT id FROM notes" };
   const commands = { twice: `${insert}; ${insert}`, last: "SELECT last_insert_rowid() AS id", insert };
@@ -208,7 +197,7 @@ function rowsOf(text: string): unknown {
   return JSON.parse(text, revive);
 }
 
-test("random commands have the results and leave the tables of plain SQLite", { skip }, async (t) => {
+test("random commands have the results and leave the tables of plain SQLite", async (t) => {
   const random = seededRandom(1);
   const pick = <T>(items: readonly T[]): T => items[random.int(items.length)] ?? assert.fail();
   const lists = Array.from({ length: 60 }, (_, i) => Array.from({ length: 1 + (i % 3) }, () => pick(MODEL_STATEMENTS)));
@@ -218,7 +207,7 @@ test("random commands have the results and leave the tables of plain SQLite", { 
     commands: Object.fromEntries(lists.entries()),
     queries,
   });
-  const model = new (sqlite().DatabaseSync)(":memory:");
+  const model = new DatabaseSync(":memory:");
   t.after(() => model.close());
   model.exec(MODEL_TABLES);
   const run = (sql: string, named: Row = {}): Row[] => {
@@ -265,9 +254,7 @@ test("random commands have the results and leave the tables of plain SQLite", { 
     assert.ok(reasons.has(reason), reason);
 });
 
-test("a full database throws ENOSPC instead of a result, because other replicas may have space", {
-  skip,
-}, async (t) => {
+test("a full database throws ENOSPC instead of a result, because other replicas may have space", {}, async (t) => {
   const tables = "PRAGMA max_page_count = 8; CREATE TABLE IF NOT EXISTS notes (text TEXT)";
   const schema = { tables, commands: { add: "INSERT INTO notes VALUES (?)" }, queries: {} };
   const machine = new SqlMachine(schema, await tempDir());
@@ -276,12 +263,4 @@ test("a full database throws ENOSPC instead of a result, because other replicas 
   assert.throws(() => machine.update([{ index: 1, cmd: callOf("add", "x".repeat(100_000)) }]), { code: "ENOSPC" });
   machine.close();
   assert.equal(await machine.open(), 0);
-});
-
-test("without node:sqlite the example names the Node that it needs", async () => {
-  const main = fileURLToPath(new URL("../../examples/main.js", import.meta.url));
-  const flags = hasSqlite ? ["--no-experimental-sqlite"] : [];
-  const { code, errors } = await runProgram([...flags, main, "sql"], { cwd: process.cwd(), stallMs: HANG_MS });
-  assert.equal(code, 1);
-  assert.match(errors, /^This example needs Node 22\.16 or newer/);
 });

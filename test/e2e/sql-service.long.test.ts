@@ -8,7 +8,6 @@ import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { childEnvironment } from "../../deploy/cli/local/drumline-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import { hasSqlite, NEEDS_NODE } from "../../examples/sql/machine.js";
 import { Queues } from "../../examples/sql/queues.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
@@ -18,7 +17,6 @@ import { printed } from "../kit/recipes.js";
 import { Terminals, TYPED } from "../kit/terminal.js";
 import { HANG_MS } from "../kit/wait.js";
 
-const skip = hasSqlite ? false : NEEDS_NODE;
 const APP = fileURLToPath(new URL("../../examples/sql/app.js", import.meta.url));
 const GUIDE = "docs/shards/sharded-service.md";
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
@@ -69,7 +67,7 @@ async function drain(queues: Queues, queue: string): Promise<string[]> {
   return bodies;
 }
 
-test("with certificates it survives a kill under load, and its backup restores elsewhere", { skip }, async (t) => {
+test("with certificates it survives a kill under load, and its backup restores elsewhere", async (t) => {
   const { limit, directory, terminals, hosts, masters, registry, client, admin } = await startSecured(t, 4);
   await admin("keyspace create tasks --app tasks --shards 4");
   const keyspace = await client.keyspace("tasks", LONG_TIMEOUT);
@@ -124,7 +122,7 @@ test("with certificates it survives a kill under load, and its backup restores e
   assert.deepEqual(drained, [...pushed.values()]);
 });
 
-test("the commands of the guide print what it says", { skip }, async (t) => {
+test("the commands of the guide print what it says", async (t) => {
   const [broker, ...free] = await freePortTriples(5);
   const ports = new Map([7400, 7500, 7510, 7520].map((port, at) => [port, free[at] ?? 0]));
   const withFreePorts = (text: string): string =>

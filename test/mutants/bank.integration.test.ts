@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { AssertionError } from "../../shared/assert.js";
 import { MUTANTS } from "./bank.js";
 import { findTrees, mutate } from "./build.js";
@@ -14,7 +13,7 @@ import { type Hunt, summaryOf } from "./table.js";
 const stub: Mutant = { id: "x", file: "x.ts", find: "a", replace: "b", invariant: "what (R1)" };
 
 function repositoryRoot(): string {
-  let folder = dirname(fileURLToPath(import.meta.url));
+  let folder = import.meta.dirname;
   while (!existsSync(join(folder, "package.json"))) folder = dirname(folder);
   return folder;
 }
@@ -42,7 +41,7 @@ test("a mutant whose text is missing or duplicated is refused", () => {
 
 test("every mutant is within reach of a layer that can catch it, and names tests that exist", () => {
   const root = repositoryRoot();
-  const compiled = join(dirname(fileURLToPath(import.meta.url)), "../..");
+  const compiled = join(import.meta.dirname, "../..");
   const layers = new Layers({ root, compiled, target: "" }, { seeds: 0, steps: 0 });
   for (const mutant of MUTANTS) {
     assert.notDeepEqual(layers.of(mutant), [], `${mutant.id}: no simulation runs ${mutant.file}, name tests`);

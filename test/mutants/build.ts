@@ -5,7 +5,6 @@
 import { existsSync } from "node:fs";
 import { link, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import ts from "typescript";
 import type { Mutant } from "./mutant.js";
 
@@ -36,7 +35,7 @@ export function mutate(mutant: Mutant, source: string): string {
 export async function buildMutant(mutant: Mutant, trees: Trees): Promise<string> {
   const source = mutate(mutant, await readFile(join(trees.root, mutant.file), "utf8"));
   const folder = await copyTree(mutant.id, trees);
-  const compilerOptions = { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext, verbatimModuleSyntax: true };
+  const compilerOptions = { target: ts.ScriptTarget.ES2025, module: ts.ModuleKind.ESNext, verbatimModuleSyntax: true };
   const { outputText } = ts.transpileModule(source, { compilerOptions, fileName: mutant.file });
   const compiled = join(folder, compiledName(mutant.file));
   await rm(compiled);
@@ -72,7 +71,7 @@ export function compiledName(source: string): string {
 
 /** The trees of the checkout from which this file was compiled. */
 export function findTrees(): Trees {
-  const compiled = join(dirname(fileURLToPath(import.meta.url)), "../..");
+  const compiled = join(import.meta.dirname, "../..");
   let root = compiled;
   while (!existsSync(join(root, "package.json"))) {
     if (dirname(root) === root) throw new Error("no package.json above the compiled tree");

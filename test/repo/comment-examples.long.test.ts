@@ -18,7 +18,7 @@ const compilerOptions = {
   noEmit: true,
   skipLibCheck: true,
   module: "nodenext",
-  target: "es2023",
+  target: "es2025",
   types: ["node"],
   typeRoots: [join(ROOT, "node_modules/@types")],
 };

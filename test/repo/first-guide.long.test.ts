@@ -25,10 +25,10 @@ function example(): string {
 function compile(file: string): string {
   const options: ts.CompilerOptions = {
     strict: true,
-    target: ts.ScriptTarget.ES2023,
+    target: ts.ScriptTarget.ES2025,
     module: ts.ModuleKind.ESNext,
     moduleResolution: ts.ModuleResolutionKind.Bundler,
-    lib: ["lib.es2023.d.ts", "lib.esnext.disposable.d.ts"],
+    lib: ["lib.es2025.d.ts", "lib.esnext.disposable.d.ts"],
     types: ["node"],
     typeRoots: [join(ROOT, "node_modules/@types")],
     paths: { drumline: [fileURLToPath(DOOR).replace(/\.js$/, ".d.ts")] },

@@ -61,10 +61,10 @@ test("the code of the guides compiles", () => {
     const program = ts.createProgram(files, {
       strict: true,
       noEmit: true,
-      target: ts.ScriptTarget.ES2023,
+      target: ts.ScriptTarget.ES2025,
       module: ts.ModuleKind.ESNext,
       moduleResolution: ts.ModuleResolutionKind.Bundler,
-      lib: ["lib.es2023.d.ts", "lib.esnext.disposable.d.ts"],
+      lib: ["lib.es2025.d.ts", "lib.esnext.disposable.d.ts"],
       types: ["node"],
       typeRoots: [join(ROOT, "node_modules/@types")],
       paths: {

@@ -30,7 +30,7 @@ export const ENTRY_POINTS: ReadonlyMap<string, string> = new Map(
  * Options are objects with an optional field, and whatever is named `options`.
  */
 export function findOptionParameters(): OptionParameter[] {
-  const options = { module: ts.ModuleKind.NodeNext, lib: ["lib.es2023.d.ts"], strict: true, types: [] };
+  const options = { module: ts.ModuleKind.NodeNext, lib: ["lib.es2025.d.ts"], strict: true, types: [] };
   const program = ts.createProgram([...ENTRY_POINTS.values()], options);
   const walk = new Walk(program.getTypeChecker());
   for (const [entry, file] of ENTRY_POINTS) walk.entryPoint(entry, program.getSourceFile(file));

@@ -18,7 +18,7 @@ export default async function* report(source) {
   }
 }
 
-/** Also escapes U+2028 and U+2029, which `readline` takes for line breaks in Node 24. */
+/** Also escapes U+2028 and U+2029, which `readline` takes for line breaks. */
 function toJsonLine(value) {
   return JSON.stringify(value).replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029");
 }

@@ -2,7 +2,7 @@
 import type { Readable } from "node:stream";
 
 /**
- * Calls `onLine` for each line, and resolves when the stream has closed. Only a line feed ends a line. In Node 24,
+ * Calls `onLine` for each line, and resolves when the stream has closed. Only a line feed ends a line.
  * `readline` also ends a line at U+2028 and U+2029, which JSON does not escape, and so would cut a log record in two.
  */
 export function readLines(input: Readable, onLine: (line: string) => void): Promise<void> {

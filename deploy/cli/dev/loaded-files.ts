@@ -1,7 +1,7 @@
 /**
  * Finds out which source files this process loads. The bundler (esbuild) and V8 report each file as they load it. So it
  * does not matter whether a file is reached by `import`, `require`, a subpath import such as `#name`, or a computed
- * path. Node's module loader hooks are not used, because they would miss `require` in Node 20.
+ * path.
  */
 import { subscribe } from "node:diagnostics_channel";
 import { existsSync, readFileSync, statSync } from "node:fs";

@@ -1,6 +1,7 @@
 /**
- * Loads a module that is written in TypeScript, on every version of Node. esbuild bundles the project's own files in
- * memory, using the project's tsconfig.json. esbuild checks no types, writes no file, and exits before the module runs.
+ * Loads a module that is written in TypeScript, also with syntax that Node cannot strip. esbuild bundles the project's
+ * own files in memory, using the project's tsconfig.json. esbuild checks no types, writes no file, and exits before the
+ * module runs.
  *
  * Invariant: installed packages and Drumline are not bundled. Node loads them from where they are installed, so that
  * they find their own files and native code, and exist once in the process.

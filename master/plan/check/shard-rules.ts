@@ -65,9 +65,7 @@ export interface ShardCheckResult {
   readonly wantedOperation: WantedOperation | undefined;
 }
 
-// Every shard passes through this code, so speed matters, and so does the order of keys in object literals. In Node 20,
-// adding a key after a spread takes microseconds, whereas adding it before the spread, or replacing an existing key,
-// costs next to nothing.
+// Every shard passes through this code, so speed matters.
 interface Step extends OperationPassResult {
   readonly wantedOperation: WantedOperation | undefined;
 }

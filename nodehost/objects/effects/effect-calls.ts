@@ -84,7 +84,7 @@ export class EffectCalls {
     const { idempotencyKey, signal: given, timeoutMs = DEFAULT_OBJECT_CALL_TIMEOUT_MS } = options;
     if (given === undefined || given === signal) return await this.#call(sent, idempotencyKey, { timeoutMs, signal });
     if (given.aborted) throw new OpError("DL_ERR_ABORTED");
-    // Not AbortSignal.any, which in Node 20 keeps a little memory per call for as long as a shared signal lives.
+    // Not AbortSignal.any, whose signal lives as long as a shared signal does if a listener is left on it.
     const either = new AbortController();
     const abort = (): void => either.abort();
     if (signal.aborted) abort();

@@ -294,8 +294,7 @@ export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: numbe
 export function unbatchedCallToWire(call: UnbatchedCall, id: number, nowMs: number): OutgoingCall {
   call.sentMs = nowMs;
   innerRequestOf(call.content).timeoutMs = call.leftMs(nowMs);
-  // Mutate the request instead of copying it. In Node 20 each `{ ...question, id }` gets a hidden class of its own,
-  // which slows down all code that reads these objects.
+  // Mutate the request instead of copying it, because this runs for every call.
   const sent: OutgoingCall = call.content;
   sent.id = id;
   return sent;

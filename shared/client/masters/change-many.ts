@@ -80,7 +80,7 @@ async function selectedShards(
 }
 
 function patternOf(text: string): RegExp {
-  const parts = text.split("*").map((part) => part.replace(/[.+?^${}()|[\]\\]/g, "\\$&"));
+  const parts = text.split("*").map((part) => RegExp.escape(part));
   return new RegExp(`^${parts.join(".*")}$`);
 }
 

@@ -221,7 +221,7 @@ function checkSettled(model: Model, shown: readonly Shown[], keepLoops: boolean)
   }
 }
 
-/** The mock timers of Node 20 lose another timer when one that has fired is cleared. */
+/** Puts the timers on the model's clock. Returns a function that runs those that are due. */
 function mockTimers(t: TestContext, model: Model): () => void {
   const timers = new Set<{ readonly dueMs: number; readonly run: () => void }>();
   t.mock.method(globalThis, "setTimeout", (run: () => void, ms = 0) => {

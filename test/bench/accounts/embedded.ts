@@ -1,7 +1,7 @@
 /** Systems that run inside their client's process: `open`, and SQLite as its peer. */
 import { writeFile } from "node:fs/promises";
-import { createRequire, isBuiltin } from "node:module";
 import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
 import { pathToFileURL } from "node:url";
 import { exportOf } from "./drumline-driver.js";
 import { application } from "./drumline-servers.js";
@@ -15,12 +15,6 @@ interface Account {
   balance(): Promise<number>;
 }
 
-/** The types of Node 20 lack `node:sqlite`. */
-interface Database {
-  exec(sql: string): void;
-  prepare(sql: string): { get(...values: unknown[]): { readonly balance: number } };
-}
-
 const KEYS = Array.from({ length: ACCOUNTS }, (_, account) => `a${account}`);
 
 const withoutServers = (access: Access): Servers => ({ access, pids: [], offer: (operation) => operation === "write" });
@@ -30,10 +24,10 @@ export function opened(name: string, home: string): System {
   return { name, start: async (directory) => withoutServers({ kind: "open", home, directory }) };
 }
 
-/** Undefined if this Node has no SQLite. */
-export const SQLITE: System | undefined = isBuiltin("node:sqlite")
-  ? { name: "SQLite", start: async (directory) => withoutServers({ kind: "sqlite", directory }) }
-  : undefined;
+export const SQLITE: System = {
+  name: "SQLite",
+  start: async (directory) => withoutServers({ kind: "sqlite", directory }),
+};
 
 export async function openDriver({ home, directory }: Access & { kind: "open" }): Promise<Driver> {
   const module = join(directory, "accounts.mjs");
@@ -47,12 +41,14 @@ export async function openDriver({ home, directory }: Access & { kind: "open" })
 
 /** Each deposit is a transaction, which is flushed before it returns. */
 export function sqliteDriver({ directory }: Access & { kind: "sqlite" }): Driver {
-  const { DatabaseSync } = createRequire(import.meta.url)("node:sqlite");
-  const database: Database = new DatabaseSync(join(directory, "accounts.db"));
+  const database = new DatabaseSync(join(directory, "accounts.db"));
   database.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
     CREATE TABLE accounts (key TEXT PRIMARY KEY, balance INTEGER NOT NULL) WITHOUT ROWID`);
   const deposit = database.prepare(`INSERT INTO accounts VALUES (?, ?)
     ON CONFLICT DO UPDATE SET balance = balance + excluded.balance RETURNING balance`);
   const sum = database.prepare("SELECT total(balance) AS balance FROM accounts");
-  return { prepare: () => async (account) => deposit.get(KEYS[account], 1), sum: async () => sum.get().balance };
+  return {
+    prepare: () => async (account) => deposit.get(KEYS[account] ?? "", 1),
+    sum: async () => Number(sum.get()?.["balance"]),
+  };
 }

@@ -29,7 +29,7 @@ function mistake({ against, blocks }: Flags): string | undefined {
   return unknown && `${unknown} is not ${PEER}, a built checkout or a release of test/compat`;
 }
 
-async function systemOf(name: string): Promise<System | undefined> {
+async function systemOf(name: string): Promise<System> {
   return name === PEER ? SQLITE : opened(name, await homeOf(name));
 }
 
@@ -47,10 +47,6 @@ console.log(`commit ${commit()}, ${JSON.stringify(machine())}`);
 console.log(`${flags.repeat} starts with ${flags.blocks} blocks each; µs are processor time for one call`);
 for (const name of flags.against) {
   const base = await systemOf(name);
-  if (base === undefined) {
-    note(`skipped SQLite: Node ${process.versions.node} has no node:sqlite, which comes with 22.13`);
-    continue;
-  }
   const results = await runPaired({
     base,
     changed: opened("this build", ROOT),

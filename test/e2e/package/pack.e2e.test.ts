@@ -52,7 +52,7 @@ const SETTINGS = {
   compilerOptions: {
     module: "nodenext",
     target: "es2022",
-    lib: ["es2023", "esnext.disposable"],
+    lib: ["es2025", "esnext.disposable"],
     types: ["node"],
     strict: true,
     noEmit: true,

@@ -81,7 +81,7 @@ export async function tryPackage(folder: string): Promise<void> {
   const typed = 'import { NodeHost } from "drumline"; export const open: typeof NodeHost.open = NodeHost.open;';
   writeFileSync(path.join(folder, "program.mts"), typed);
   const types = ["--types", "node", "--typeRoots", path.join(ROOT, "node_modules/@types")];
-  const strict = ["--ignoreConfig", "--strict", "--noEmit", "--module", "nodenext", "--target", "es2023", ...types];
+  const strict = ["--ignoreConfig", "--strict", "--noEmit", "--module", "nodenext", "--target", "es2025", ...types];
   const compiler = path.join(ROOT, "node_modules/typescript/bin/tsc");
   const compiled = await run(process.execPath, [compiler, ...strict, "program.mts"], folder);
   assert.deepEqual([compiled.code, compiled.stdout], [0, ""]);

@@ -307,12 +307,11 @@ export class Command {
     return "done";
   }
 
-  /** Node 20 has none of these methods. */
   #combine(set: Set<unknown>): unknown {
     const name = this.#pick(SET_METHODS);
     const other = this.#held.findLast((part) => part !== set && (isSet(part) || isMap(part))) ?? new Set(NUMBERS);
     const [left, right] = isSet(other) && this.#one(2) ? [other, set] : [set, other];
-    return Reflect.get(left, name)?.call(left, right);
+    return Reflect.get(left, name).call(left, right);
   }
 
   /** At the ends of its range a setter makes the Date invalid. */

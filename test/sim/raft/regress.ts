@@ -5,7 +5,6 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { activeOptions, calmOptions, checkOverrides } from "./calm.js";
 import type { SimOptions } from "./options.js";
 
@@ -28,7 +27,7 @@ export interface RegressionFile extends Regression {
 
 /** The folder in the source tree, also when this code runs from dist or from a mutated tree. */
 function regressFolder(): string {
-  let root = dirname(fileURLToPath(import.meta.url));
+  let root = import.meta.dirname;
   while (!existsSync(join(root, "package.json"))) {
     if (dirname(root) === root) throw new Error("no package.json above the compiled tree");
     root = dirname(root);

@@ -158,9 +158,9 @@ export class SetView extends Set<unknown> {
   }
 }
 
-/** Overrides a method that not all versions of Node have. A view has the method only while `type` has it. */
-function overrideIfPresent(view: object, type: object, name: string, method: (...args: never[]) => unknown): void {
-  Object.defineProperty(view, name, { configurable: true, get: () => (name in type ? method : undefined) });
+/** Overrides a built-in method, which would otherwise use the built-in storage. */
+function override(view: object, name: string, method: (...args: never[]) => unknown): void {
+  Object.defineProperty(view, name, { configurable: true, writable: true, value: method });
 }
 
 for (const name of [
@@ -172,12 +172,12 @@ for (const name of [
   "isSupersetOf",
   "isDisjointFrom",
 ]) {
-  overrideIfPresent(SetView.prototype, Set.prototype, name, function (this: SetView, other: unknown) {
+  override(SetView.prototype, name, function (this: SetView, other: unknown) {
     return Reflect.apply(Reflect.get(Set.prototype, name), new Set(this), [other]);
   });
 }
 for (const name of ["getOrInsert", "getOrInsertComputed"]) {
-  overrideIfPresent(MapView.prototype, Map.prototype, name, function (this: MapView, key: unknown, given: unknown) {
+  override(MapView.prototype, name, function (this: MapView, key: unknown, given: unknown) {
     if (!this.has(key)) this.set(key, Reflect.apply(Reflect.get(Map.prototype, name), new Map(), [key, given]));
     return this.get(key);
   });
