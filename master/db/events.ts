@@ -35,6 +35,8 @@ export interface StateBeforeCommand {
    * because all masters must store the same text.
    */
   readonly count: (count: number, noun: string) => string;
+  /** Returns the subject for the events of a keyspace. */
+  readonly subjectOf: (keyspace: string) => string;
 }
 
 export function captureStateBeforeCommand(state: MasterState, command: MasterCommand): StateBeforeCommand {
@@ -52,7 +54,18 @@ export function captureStateBeforeCommand(state: MasterState, command: MasterCom
     replacedName: replacement && nameAfterReplacement(state, replacement),
     hadKeyspace,
     count: isFeatureEnabled(state, "commandsOf09") ? pluralize : alwaysPlural,
+    subjectOf: isFeatureEnabled(state, "commandsOf11") ? keyspaceSubject : noSubject,
   };
+}
+
+/** The subject of the events of a keyspace. */
+export function keyspaceSubject(keyspace: string): string {
+  return `keyspace:${keyspace}`;
+}
+
+/** Masters of 0.10 store no subject for a keyspace, and all masters must store the same event. */
+function noSubject(): string {
+  return "";
 }
 
 function alwaysPlural(count: number, noun: string): string {
@@ -133,12 +146,12 @@ export function eventForCommand(
 function keyspaceEvent(
   c: KeyspaceCommand,
   { id }: MasterCommandResult,
-  { count }: StateBeforeCommand,
+  { count, subjectOf }: StateBeforeCommand,
 ): NewEvent | undefined {
   switch (c.kind) {
     case "createKeyspace": {
       const text = `keyspace ${c.spec.name}: ${count(c.shardIds.length, "shard")} of ${c.spec.app}`;
-      return event(c.atMs, "info", "keyspace.created", { subject: "", text });
+      return event(c.atMs, "info", "keyspace.created", { subject: subjectOf(c.spec.name), text });
     }
     case "createKeyspaceShard": {
       const text = `of keyspace ${c.keyspace}, from slot ${c.firstSlot} on`;
@@ -147,11 +160,11 @@ function keyspaceEvent(
     case "limitKeyspace":
     case "changeKeyspace": {
       const text = `keyspace ${c.keyspace}: ${c.reason}`;
-      return event(c.atMs, "info", "keyspace.changed", { subject: "", text });
+      return event(c.atMs, "info", "keyspace.changed", { subject: subjectOf(c.keyspace), text });
     }
     case "deleteKeyspace": {
       const text = `keyspace ${c.keyspace}, ${c.deletesShards ? "with" : "without"} its shards: ${c.reason}`;
-      return event(c.atMs, "warning", "keyspace.deleted", { subject: "", text });
+      return event(c.atMs, "warning", "keyspace.deleted", { subject: subjectOf(c.keyspace), text });
     }
   }
 }
@@ -160,7 +173,8 @@ function keyspaceEvent(
 export function eventForSplitCommand(c: SplitCommand, state: MasterState): NewEvent | undefined {
   if (c.kind === "setWantedShards") {
     const text = `keyspace ${c.keyspace}: shards ${c.wanted}: ${c.reason}`;
-    return event(c.atMs, "info", "keyspace.changed", { subject: "", text });
+    const subject = isFeatureEnabled(state, "commandsOf11") ? keyspaceSubject(c.keyspace) : noSubject();
+    return event(c.atMs, "info", "keyspace.changed", { subject, text });
   }
   const split = state.splits.get(c.shardId);
   if (split === undefined) return undefined;
@@ -177,20 +191,20 @@ export function eventForSplitCommand(c: SplitCommand, state: MasterState): NewEv
 function restoredKeyspaceEvent(
   c: RestoredKeyspaceCommand,
   { id }: MasterCommandResult,
-  { count }: StateBeforeCommand,
+  { count, subjectOf }: StateBeforeCommand,
 ): NewEvent | undefined {
-  const tell = (kind: string, text: string): NewEvent => event(c.atMs, "info", kind, { subject: "", text });
+  const tell = (kind: string, text: string, subject = ""): NewEvent => event(c.atMs, "info", kind, { subject, text });
   if (c.kind === "createCopy")
     return tell("copy.begun", `${c.spec.name}: ${count(c.places.length, "shard")} from ${c.source}`);
   if (c.kind === "finishCopy") return id === 0 ? undefined : tell("copy.restored", c.reason);
-  return tell("copy.promoted", `${c.keyspace} is keyspace ${c.name}: ${c.reason}`);
+  return tell("copy.promoted", `${c.keyspace} is keyspace ${c.name}: ${c.reason}`, subjectOf(c.name));
 }
 
 function replacementEvent(c: ReplacementCommand, was: StateBeforeCommand): NewEvent | undefined {
   const replacement = c.kind === "beginReplacement" ? c.replacement : was.replacement;
   if (replacement === undefined) return undefined;
   const { isKeyspace, oldShardIds, newShardIds, source } = replacement;
-  const subject = isKeyspace ? "" : `shard:${oldShardIds[0]}`;
+  const subject = isKeyspace ? was.subjectOf(replacement.name) : `shard:${oldShardIds[0]}`;
   const tell = (severity: EventSeverity, kind: string, text: string): NewEvent =>
     event(c.atMs, severity, kind, { subject, text: `${describeTenant(replacement)} ${text}` });
   if (c.kind === "beginReplacement") return tell("info", "replacement.begun", `returns to ${source}: ${c.reason}`);

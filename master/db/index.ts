@@ -7,6 +7,7 @@ export {
   type MembershipToConfirm,
   NEW_REPLICA_PLACEHOLDER_ID,
 } from "./commands.js";
+export { keyspaceSubject } from "./events.js";
 export { MasterDb } from "./master-db.js";
 export type { ShardToAdopt } from "./recovery-commands.js";
 export { decodeMasterCommandResult, type MasterCommandResult } from "./result.js";

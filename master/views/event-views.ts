@@ -2,9 +2,9 @@
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
-  describeTenant,
   type EventRecord,
   findTenant,
+  keyspaceSubject,
   type MasterStateView,
   retiredShardsOf,
   type ShardOutage,
@@ -96,21 +96,13 @@ function scopesOf(db: MasterStateView, { shardId, shardName, keyspace }: EventQu
   throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(keyspace.slice(0, 128)));
 }
 
-/**
- * A stored event has no field for a name. But the events of keyspaces and replacements begin with the tenant
- * (master/db/events.ts), and that wording is fixed, because all masters must store the same text.
- */
+/** The events of a keyspace have a subject only from feature level 11. */
 function scopeOfTenant(db: MasterStateView, tenant: TenantName, known: readonly ShardId[]): Scope {
-  const beginnings = [":", ",", " "].map((end) => describeTenant(tenant) + end);
-  const events = db.events.filter(({ kind, text }) =>
-    kind === "shard.created"
-      ? text.startsWith(`of ${describeTenant(tenant)},`)
-      : /^(keyspace|replacement|copy)\./.test(kind) && beginnings.some((start) => text.startsWith(start)),
-  );
+  const events = tenant.isKeyspace ? db.events.filter(({ subject }) => subject === keyspaceSubject(tenant.name)) : [];
   const replaced = [...db.replacements.values()].flatMap(({ name, isKeyspace, oldShardIds }) =>
     name === tenant.name && isKeyspace === tenant.isKeyspace ? oldShardIds : [],
   );
-  const shardIds = [...known, ...(findTenant(db, tenant)?.shardIds ?? []), ...replaced, ...events.map(shardIdOf)];
+  const shardIds = [...known, ...(findTenant(db, tenant)?.shardIds ?? []), ...replaced];
   return { shardIds: new Set(shardIds.filter((shardId) => shardId !== 0)), events: new Set(events) };
 }
 
@@ -138,7 +130,7 @@ function toEventMessage(db: MasterStateView, { event, outages }: Selected, liste
     shardId,
     shardName: nameOf(shardId),
     shardCount: shardIds.size || Number(shardId !== 0),
-    hostId: digits === undefined ? subject : "",
+    hostId: digits === undefined && !subject.startsWith(keyspaceSubject("")) ? subject : "",
     operationId: 0,
     text: isNarrowed ? describeOutages(db, outages) : event.text,
     severity,
