@@ -376,6 +376,8 @@ const REFUSALS: readonly (readonly [string, Fields, string, grpc.status])[] = [
     grpc.status.INVALID_ARGUMENT,
   ],
   ["AskHost", { hostId: "127.0.0.1:1" }, "DL_ERR_HOST_NOT_FOUND", grpc.status.FAILED_PRECONDITION],
+  ["SealShard", { shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
+  ["ActivateShard", { shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
   ["MarkState", { shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
   ["ExportPinned", { shardId: 1, index: 1, exportPath: "x" }, "DL_ERR_REJECTED", grpc.status.FAILED_PRECONDITION],
   ["GetStateHash", { shardId: 9, index: 1 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],

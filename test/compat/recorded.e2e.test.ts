@@ -128,7 +128,8 @@ function lasting({ hosts, shards, operations, events }: RecordedAnswers): Record
       return { ...pick(row, [...ofShard, ...ofMembers]), places };
     }),
     operations: operations.map(({ ageMs: _, ...row }) => row),
-    events,
+    // The name is looked up for each answer, and the shards above have it too.
+    events: events.map(({ shardName: _, ...row }) => row),
   };
 }
 

@@ -22,6 +22,12 @@ const ON_PURPOSE: readonly RegExp[] = [
   /^field drumline\.v1\.HostRequest\.stop is "drumline\.v1\.StopAction = 11"/,
   // Intersections are compared as text. `EventListOptions` has the same options, and more.
   /^MasterClient\.events\(options\): ClientCallOptions & .* is removed$/,
+  // `connect` returns the same client, with one more method.
+  /^connect: is FeedClient & Keyspaces, was FeedClient$/,
+  // TypeScript still accepts an implementation of these methods that takes only a number.
+  /^KvShards\.(propose|read)\(shardId\): may also be string$/,
+  // The class was renamed. Only the host creates a `NodeUser`, because no entry point exports this argument's type.
+  /^NodeUser\.new\(calls\): is ShardCalls, was Calls$/,
   // Only servers before 0.10 use these.
   /^field drumline\.v1\.ReportReply\.takes_deltas is removed$/,
   /^WireMessage: ProposeDroppedMessage is removed$/,

@@ -279,7 +279,7 @@ test("transfers send what the hosts and clients of 0.10 read, although this vers
   await inspectObject(operate, 1, { type: "room", key: "a" });
   await importRecords(records, importTargetOf(operate), { replace: true, dryRun: true, onWarning() {} });
   assert.deepEqual(seen, {
-    ...{ export: "exact,withStamps", timers: "withStamps", inspect: "withGivenUp", sizes: "" },
+    ...{ export: "exact,withStamps,withDeleted", timers: "withStamps", inspect: "withGivenUp", sizes: "" },
     ...{ checkImport: true, stage: true, status: "", setTimers: "" },
   });
 });
