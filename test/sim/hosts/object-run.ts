@@ -39,7 +39,9 @@ export const STRIKES = 4;
 /** Short enough that a stop finds attempts still running. */
 const FINISH_MS = [0, 100, 30, 300, 100];
 /** The head of a snapshot, the declarations of indexes, and the last answer. */
-const EMPTY_BYTES = 1_520;
+const EMPTY_BYTES = 1_200;
+/** What each remembered backup hold adds to that. A shard remembers a bounded number of them. */
+const HOLD_BYTES = 40;
 /** What webhooks.ts adds to that: its type in the head, and the totals of the idempotency keys. */
 const EMPTY_WEBHOOK_BYTES = 200;
 /** Tests and planted bugs rely on what the seeds up to this one do, so these draw none of `LATER_FAULTS`. */
@@ -308,7 +310,8 @@ class Run {
     for (const machine of objects.machines()) {
       const { length } = Buffer.concat(await snapshotOf(machine));
       assert.ok(
-        length <= EMPTY_BYTES + (this.#webhooks === undefined ? 0 : EMPTY_WEBHOOK_BYTES),
+        length - HOLD_BYTES * machine.holds.length <=
+          EMPTY_BYTES + (this.#webhooks === undefined ? 0 : EMPTY_WEBHOOK_BYTES),
         `a shard without objects keeps ${length} bytes`,
       );
     }
