@@ -33,7 +33,7 @@ export const REGRESSION_ROWS: readonly RegressionRow[] = [
   { id: "hot-writes", setUp: hotWrites, starts: 2, warmups: 15, turns: 20 },
   { id: "disk-writes", setUp: diskWrites, starts: 2, warmups: 3, turns: 10, needsLinux: true },
   { id: "distant-writes", setUp: distantWrites, starts: 1, warmups: 3, turns: 8, needsLinux: true },
-  { id: "cold-rows", setUp: coldRows, starts: 1, warmups: 0, turns: 5, needsLinux: true },
+  { id: "cold-rows", setUp: coldRows, starts: 1, warmups: 1, turns: 20, needsLinux: true },
   // In either build, the first turn can have ten times the latency of later turns, which would decide the ratio.
   { id: "watches", setUp: watchLatency, starts: 1, warmups: 1, turns: 3 },
   { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 1, turns: 5 },
