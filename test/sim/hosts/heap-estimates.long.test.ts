@@ -66,8 +66,8 @@ const Thing = defineObject("thing", {
     cart({ state }, count: number) {
       for (let i = 0; i < count; i++) state.items.push({ sku: `sku-${i}`, price: i + 0.5 });
     },
-    append({ collections }, count: number, chars: number) {
-      for (let i = 0; i < count; i++) collections.rows.append(String(i).padEnd(chars, "x"));
+    rows({ collections }, count: number, chars: number, own: number) {
+      for (let i = 0; i < count; i++) collections.rows.set(own * 10_000 + i, String(i).padEnd(chars, "x"));
     },
   },
 });
@@ -75,20 +75,23 @@ const Thing = defineObject("thing", {
 for (const [what, objects, name, ...args] of [
   ["small objects", 24_000, "account"],
   ["objects with many small values", 300, "cart", 150],
-  ["short rows", 60, "append", 1_000, 4],
-  ["long rows", 30, "append", 150, 1_000],
+  ["short rows", 60, "rows", 1_000, 4],
+  ["long rows", 30, "rows", 150, 1_000],
 ] as const) {
   for (const isDecoded of [true, false])
     test(`the heap estimate matches V8 for ${what}, ${isDecoded ? "decoded" : "encoded"}`, () => {
       const shards = new ObjectShards([Thing]);
       const { cache } = shards.machine()[MEMORY_USE]();
       if (cache !== undefined && !isDecoded) cache.bytesMax = 0;
+      // V8 stores equal keys of all Maps only once. So each test has its own keys, or those of an earlier test would hide
+      // their size.
+      const own = measured.length;
       return compare(
         () => heapOf(shards.machine()[MEMORY_USE]()),
         async (round) => {
           for (let from = 0; from < objects; from += 200) {
-            const keys = Array.from({ length: Math.min(200, objects) }, (_, i) => `1-${round}-${from + i}`);
-            await shards.world.until(Promise.all(keys.map((key) => shards.send(key, name, [...args]))));
+            const keys = Array.from({ length: Math.min(200, objects) }, (_, i) => `1-${own}-${round}-${from + i}`);
+            await shards.world.until(Promise.all(keys.map((key) => shards.send(key, name, [...args, own]))));
           }
         },
       );
