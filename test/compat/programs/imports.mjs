@@ -35,7 +35,7 @@ async function correct(key, options) {
   }
 }
 
-const rent = { name: "rent", time: 1, command: "pay", args: ["bob"] };
+const rent = { name: "rent", time: Date.UTC(2000, 0), command: "pay", args: ["bob"] };
 await works("an import", () => drumline.import([recordOf("alice", { timers: [rent] }), recordOf("bob")]));
 await works("the overdue timer pays the imported account", async () => {
   await until(async () => (await account("bob").read()).cents !== 100);
@@ -50,7 +50,7 @@ await works("is named", () => skipped);
 await account("bob").payOut();
 await account("carol").payOut();
 await works("a correction that keeps work", () => correct("bob", { keepWork: true }));
-await works("a correction that drops work", () => correct("carol", {}));
+await works("a correction that drops work", () => correct("carol", { keepWork: false }));
 await fails("keepWork as a string", () => correct("bob", { keepWork: "yes" }));
 isBankOpen = true;
 await until(async () => (await account("bob").read()).paidOut > 0);

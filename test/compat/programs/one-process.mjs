@@ -41,7 +41,7 @@ await tab("billed").bill();
 const imported = { type: "tab", key: "billed", state: { owner: "", euros: 1 } };
 await works("an import over an open effect", async () => {
   // Later releases add fields to the result.
-  const result = await drumline.import([imported], { replace: true });
+  const result = await drumline.import([imported], { replace: true, keepWork: false });
   return { imported: result.imported, skipped: result.skipped };
 });
 await works("the effect stays listed", async () => (await drumline.inspect("tab", "billed")).givenUpCount);
