@@ -259,14 +259,27 @@ export class Deployment {
 
   allHealthy(): Promise<void> {
     return eventually("all shards are healthy", async () => {
-      const { shards } = await this.call(MASTER_SERVICE.listShards, {});
-      return shards.length > 0 && shards.every((shard) => shard.state === "healthy");
+      const shards = (await this.allShards()).filter(({ state }) => state !== "tombstoned");
+      for (const { shardId, state, reason } of shards)
+        assert.ok(state === "healthy", `shard ${shardId} is ${state}: ${reason}`);
+      return shards.length > 0;
     }).then(() => {});
+  }
+
+  /** Reads all pages, because the first one is empty after a restore that has skipped many ids. */
+  async allShards() {
+    let page = await this.call(MASTER_SERVICE.listShards, {});
+    const shards = [...page.shards];
+    while (page.nextShardId !== 0) {
+      page = await this.call(MASTER_SERVICE.listShards, { afterShardId: page.nextShardId });
+      shards.push(...page.shards);
+    }
+    return shards;
   }
 
   /** Number of replicas of all shards on these hosts. */
   async membersOn(hostIds: readonly string[]): Promise<number> {
-    const { shards } = await this.call(MASTER_SERVICE.listShards, {});
+    const shards = await this.allShards();
     return shards.flatMap((s) => s.replicas ?? []).filter((r) => hostIds.includes(r.hostId ?? "")).length;
   }
 

@@ -141,6 +141,11 @@ for (const victim of ["caller", "master", "host"] as const) {
       assert.equal(await d.get(await masters.shardId(step), "plan"), "good");
       await assert.rejects(d.put(old, "plan", "late"), SEALED);
       await d.allHealthy();
+      // If the host of the unfinished copy was away, the second restore has deleted that copy.
+      await eventually("no host has data of a deleted copy", async () => {
+        const { master } = d.masters.get(await d.leaderId()) ?? assert.fail();
+        return master.loop.lastPlan?.shards.every(({ health }) => health !== "deleting");
+      });
       const kept = await masters.backup({ to: d.pathOf("backups"), shards: [old] });
       await masters.backups.restore({ from: kept.directory, shard: old, as: `${step}-kept` });
       assert.equal(await d.get(await masters.shardId(`${step}-kept`), "plan"), "bad");

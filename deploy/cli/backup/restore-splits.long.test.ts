@@ -41,7 +41,7 @@ test("a backup waits for a running split, and keyspaces restored from it keep th
   assert.match(await other.ok("restore", "--from", from, "--everything", "--yes"), /^keyspace main is restored/m);
   const firstSlots = async () => (await rangesOf(other)).map(({ firstSlot }) => firstSlot);
   assert.deepEqual(await firstSlots(), [0, 4096, 8192]);
-  assert.equal((await other.d.call(MASTER_SERVICE.listShards, {})).shards.length, 3, "no retired shard is copied");
+  assert.equal((await other.d.allShards()).length, 3, "no retired shard is copied");
   assert.equal((await other.d.call(MASTER_SERVICE.listKeyspaces, { name: "main" })).keyspaces[0]?.autoShards, true);
   await assertBalances(other, "main");
   assert.deepEqual(await objectsOf(await other.connect()), expected);
