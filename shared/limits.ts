@@ -149,8 +149,8 @@ export const LIMITS = {
    * that run together must have the same values.
    */
   sessionsPerShardMax: 4096,
-  /** Results that are stored per session. A client with one proposal in flight needs only one. */
-  sessionResultsMax: 16,
+  /** Results that are stored per session. Below feature level 11, hosts accept only proposals that need at most 16. */
+  sessionResultsMax: 256,
   /** Size of all results that are stored for the sessions of one shard. */
   sessionResultBytesMax: 8 * 1024 * 1024,
   /** Range of the time after which unused sessions expire. */

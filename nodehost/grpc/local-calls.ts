@@ -39,6 +39,9 @@ export interface GrpcCallContext {
   readonly bytes: Pick<CallMemoryAccount, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
 }
 
+/** The results that a replica of 0.10 stores per session. It would diverge from replicas that store more. */
+const SESSION_RESULTS_BELOW_11 = 16;
+
 /** A message as its sender may write it: every field may be absent or null. */
 export type NullableFields<T> = { readonly [K in keyof T]?: T[K] | null };
 /** A client's session, as a gRPC request carries it. */
@@ -130,6 +133,14 @@ export class LocalCalls {
     if (session.shardId !== shardId) {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
       throw new OpError("DL_ERR_INVALID_SESSION", what);
+    }
+    if (
+      session.seriesId - session.respondedTo > SESSION_RESULTS_BELOW_11 &&
+      this.#host.featureLevelOf(shardId) < REQUIRED_FEATURE_LEVELS.commandsOf11
+    ) {
+      // The error is retryable, because this host may be about to learn the level.
+      const what = `shard ${shardId} needs feature level 11 for more than ${SESSION_RESULTS_BELOW_11} unconfirmed proposals in a session`;
+      throw new OpError("DL_ERR_SHARD_NOT_READY", what);
     }
     // `atCommit` asks for an answer as soon as the command is committed. Honor it only if there is no session: the
     // session check can still reject a committed command when it is applied.

@@ -60,6 +60,8 @@ export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilM
    * `QueuedCall.isRetry`). False again once an overload error has made the current pass over the hosts the call's last.
    */
   readonly isRetry?: boolean;
+  /** How long the current attempt may make no progress, if that is longer than its own limit. It may change meanwhile. */
+  readonly stallMs?: number;
   /**
    * Reports that the current attempt stays on an unresponsive host instead of moving to another host. The attempt
    * itself may be what blocks that host.
@@ -183,7 +185,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   }
 
   get limitMs(): number {
-    return this.#outlastsAttempt() ? this.attemptMs : this.#withGraceMs;
+    return this.#outlastsAttempt() ? Math.max(this.attemptMs, this.parent?.stallMs ?? 0) : this.#withGraceMs;
   }
 
   get endMs(): number {

@@ -10,8 +10,10 @@ import { VirtualWorld } from "../../../test/kit/virtual-world.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { type Env, pause, silentLogger } from "../../env/env.js";
 import { isOpError, OpError } from "../../errors.js";
+import { LIMITS } from "../../limits.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../types/capacity.js";
 import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION, type SessionState } from "../../types/session.js";
+import { BacklogError } from "../hosts/call-stream.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import { type BatchingCalls, BatchingSession } from "./batching-session.js";
 import type { SessionProposal } from "./shard-session.js";
@@ -122,7 +124,9 @@ class Shard implements BatchingCalls {
   }
 
   #apply({ session, command }: SessionProposal): ProposeAnswer | OpError {
-    assert.ok(session.seriesId > session.respondedTo && session.seriesId - session.respondedTo <= 16);
+    assert.ok(
+      session.seriesId > session.respondedTo && session.seriesId - session.respondedTo <= LIMITS.sessionResultsMax,
+    );
     const verdict = this.table.begin(session, ++this.index);
     if (verdict.kind === "refused") return new OpError(verdict.code);
     if (verdict.kind === "answered") return { data: new Uint8Array(0), ...verdict.result, index: this.index };
@@ -264,4 +268,40 @@ test("in a lasting overload the excess is rejected early, and the shard keeps it
   assert.ok(ends.filter(({ result }) => result === "ok").length > 0.9 * 4 * 160);
   assert.ok(ends.every(({ tookMs }) => tookMs < 500));
   assert.ok(shard.shed > 2_000);
+});
+
+/** Makes the shard keep the first batch forever, and reject each attempt of the second with `error`. */
+async function rejectSecondBatch(shard: Shard, error: OpError): Promise<void> {
+  const propose = shard.propose.bind(shard);
+  let batches = 0;
+  shard.propose = async (proposal, limit, again) => {
+    if (++batches > 2) return await propose(proposal, limit, again);
+    proposal.onAttempt?.(shard.leader);
+    if (batches === 1) return await new Promise(() => {});
+    again(error);
+    throw error;
+  };
+  void shard.append(0);
+  await shard.world.run(2 * ROUND_TRIP_MS);
+}
+
+test("the writes of a parked batch that end at about the same time all get its outcome", async () => {
+  const shard = new Shard();
+  await rejectSecondBatch(shard, new OpError("DL_ERR_NOT_LEADER"));
+  const results = Promise.all([shard.append(1, { timeoutMs: 900 }), shard.append(2, { timeoutMs: 1_000 })]);
+  assert.deepEqual(await shard.world.until(results), ["DL_ERR_NOT_LEADER rejected", "DL_ERR_NOT_LEADER rejected"]);
+});
+
+test("a batch that is rejected for overload does not hold up later writes", async () => {
+  const byHost = new OpError("DL_ERR_SYSTEM_BUSY", "overloaded", { fields: { reason: "overloaded" } });
+  for (const error of [byHost, new BacklogError()]) {
+    const shard = new Shard();
+    await rejectSecondBatch(shard, error);
+    const rejected = shard.append(1);
+    await shard.world.run(ROUND_TRIP_MS);
+    assert.deepEqual(await shard.world.until(Promise.all([rejected, shard.append(2)])), [
+      "DL_ERR_SYSTEM_BUSY rejected",
+      0,
+    ]);
+  }
 });

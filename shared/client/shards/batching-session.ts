@@ -8,6 +8,8 @@
  * - The series ids in flight span at most `BATCHES_MAX`, so the shard keeps the result of each until it is acknowledged.
  * - Batches keep their order through a failover. Only the oldest batch retries by itself. A later one is sent only to
  *   the host that has all batches before it, and if it fails, it is parked until they have ended.
+ * - The exception is a batch that is rejected for overload. It fails or retries by itself like any other call, so later
+ *   batches may overtake it. If they waited for it, each would reach the host with too little time left.
  */
 
 import { backoffMs } from "../../backoff.js";
@@ -19,18 +21,19 @@ import {
 } from "../../codec/command-batch.js";
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { copyError, isOpError, OpError } from "../../errors.js";
+import { copyError, hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import type { ShardId, TimeMs } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import { BATCH_DELAY_MAX_MS } from "../hosts/batching-policy.js";
+import { BacklogError } from "../hosts/call-stream.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { SilentHostError } from "../hosts/monitored-connection.js";
 import { settleWith } from "../hosts/open-calls.js";
 import { ANSWER_GRACE_MS, DEFAULT_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "../hosts/timing.js";
 import { noHostError } from "./retrying-call.js";
 import { isSessionGone, mayRetryInSession, proposeWithSessionRetries, type SessionCalls } from "./shard-session.js";
-import { Write, WriteQueue } from "./write-queue.js";
+import { BATCH_WEIGHT_MAX, Write, WriteQueue } from "./write-queue.js";
 
 /** These errors may concern only some writes of a batch. For example, a host with a full heap still accepts deletions. */
 const PARTIAL_ERRORS: readonly string[] = [
@@ -41,8 +44,16 @@ const PARTIAL_ERRORS: readonly string[] = [
 ];
 
 const BATCHES_MAX = LIMITS.sessionResultsMax;
-/** From this many batches in flight on, small batches are spread over the round trip, so that the window lasts. */
+/** The number of batches in flight that keeps a shard busy. More are sent only while the shard is slow to answer. */
+const PIPELINE_BATCHES = 16;
+/** From this many batches in flight on, small batches are spread over the round trip, so that the pipeline lasts. */
 const PACED_BATCHES = 4;
+/**
+ * An attempt may make no progress for this multiple of the last batch's queueing delay, which is its latency above the
+ * shortest one. On an overloaded log, each flush takes several times as long as the previous one, and a repeated batch
+ * would only wait behind its own first attempt.
+ */
+const STALL_DELAYS = 10;
 /** The first and the longest wait until a shard that cannot apply batches is asked again. */
 const ASK_AGAIN_MS = 250;
 const ASK_AGAIN_MAX_MS = 10_000;
@@ -90,6 +101,7 @@ export class BatchingSession {
   #refusals = 0;
   #askAgainMs: TimeMs = 0;
   #latencyMs = 0;
+  #shortestLatencyMs = Number.POSITIVE_INFINITY;
   #sentMs: TimeMs = 0;
   #isScheduled = false;
   #pace: TimerHandle | undefined;
@@ -163,11 +175,18 @@ export class BatchingSession {
     }
     const [oldest] = this.#batches;
     if (oldest === undefined) return true;
-    if (oldest.session !== this.#session || this.#nextSeriesId - oldest.seriesId >= BATCHES_MAX) return false;
+    const span = this.#nextSeriesId - oldest.seriesId;
+    if (oldest.session !== this.#session || span >= BATCHES_MAX) return false;
+    if (span >= PIPELINE_BATCHES) {
+      // Only the host can tell a slow shard from an overloaded one, and only if writes reach it early and in small
+      // batches. So the remaining series ids are spread over the oldest batch's remaining time. `#poll` checks again.
+      const gapMs = Math.max(BATCH_DELAY_MAX_MS, (oldest.endMs - nowMs) / (BATCHES_MAX - span));
+      if (nowMs < this.#sentMs + gapMs || this.#queue.openWeight >= PIPELINE_BATCHES * BATCH_WEIGHT_MAX) return false;
+    }
     const first = this.#calls.firstAddress();
     if (first === undefined || this.#batches.some(({ address }) => address !== first)) return false;
     if (this.#batches.length < PACED_BATCHES || this.#queue.fillsBatch) return true;
-    const waitMs = this.#sentMs + Math.min(BATCH_DELAY_MAX_MS, (2 * this.#latencyMs) / BATCHES_MAX) - nowMs;
+    const waitMs = this.#sentMs + Math.min(BATCH_DELAY_MAX_MS, (2 * this.#latencyMs) / PIPELINE_BATCHES) - nowMs;
     if (waitMs < 1) return true;
     this.#pace ??= this.#env.timers.after(waitMs, () => {
       this.#pace = undefined;
@@ -210,6 +229,7 @@ export class BatchingSession {
     const mayRetry = (error: OpError): boolean => {
       // `firstAddress` skips silent hosts too.
       if (attempts === 0 && error instanceof SilentHostError) return true;
+      if (isOverload(error)) return true;
       batch.address = undefined;
       mustWait = batch !== this.#batches[0];
       if (!mustWait) this.#queue.obstacle = () => copyError(error, REJECTED);
@@ -217,11 +237,15 @@ export class BatchingSession {
     };
     try {
       const limit = abandoned === undefined ? { timeoutMs } : { timeoutMs, signal: abandoned.signal };
-      const proposal = { session, command, onAttempt, mayRetry };
+      const stallMs = (): number => STALL_DELAYS * Math.max(0, this.#latencyMs - this.#shortestLatencyMs);
+      const proposal = { session, command, onAttempt, mayRetry, stallMs };
       const answer = await proposeWithSessionRetries(this.#calls, proposal, limit, isUncertain);
       const results = writes.length === 1 ? [answer] : decodeBatchedResults(answer.data, writes.length);
       for (const [at, result] of results.entries()) writes[at]?.resolve(result);
-      if (attempts === 1) this.#latencyMs = this.#env.now() - startMs;
+      if (attempts === 1) {
+        this.#latencyMs = this.#env.now() - startMs;
+        this.#shortestLatencyMs = Math.min(this.#shortestLatencyMs, this.#latencyMs);
+      }
       this.#queue.obstacle = undefined;
       this.#remove(batch, true);
     } catch (error) {
@@ -321,13 +345,18 @@ export class BatchingSession {
         for (const write of writes) write.reject(parkedBy);
       }
       for (const write of writes) {
-        const isOutlasted = parkedBy !== undefined || write.endMs < endMs - ANSWER_GRACE_MS;
+        const isOutlasted = write.endMs < endMs - ANSWER_GRACE_MS;
         // The batch continues for its other writes, so this one may still be applied.
         if (isOutlasted && write.endMs <= nowMs && !write.isSettled) write.reject(new OpError("DL_ERR_TIMEOUT"));
       }
     }
     this.#advance();
   }
+}
+
+/** True if the host, or this client's queue for the host, has rejected an attempt because of the load. */
+function isOverload(error: OpError): boolean {
+  return error instanceof BacklogError ? !error.isStalled : hasErrorReason(error, "overloaded");
 }
 
 function isParked({ parkedBy }: Batch): boolean {

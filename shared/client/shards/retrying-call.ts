@@ -87,6 +87,8 @@ export interface AttemptPolicy<T> {
   readonly share?: number;
   /** The longest time that an attempt may wait without making progress. */
   readonly limitMs?: number;
+  /** Replaces `limitMs` whenever it returns more, even for an attempt in flight. */
+  readonly stallMs?: (() => number) | undefined;
   /** Time limit of the first attempt, if there are other hosts. */
   readonly firstMs?: number;
 }
@@ -199,6 +201,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   get isRetry(): boolean {
     return this.#last !== undefined && this.#overload === undefined;
+  }
+
+  get stallMs(): number {
+    return this.#attempt.stallMs?.() ?? 0;
   }
 
   get holdUntilMs(): number {

@@ -439,7 +439,7 @@ export class ShardClient {
           call: (host, ms, { parent }) => host.openSession(shardId, attemptOptions(ms, limit, parent)),
           again,
         }),
-      propose: ({ session, command, onAttempt }, limit, again) =>
+      propose: ({ session, command, onAttempt, stallMs }, limit, again) =>
         send(limit, {
           call: (host, ms, { parent }) => {
             onAttempt?.(host.address);
@@ -449,6 +449,7 @@ export class ShardClient {
           // The client cannot see whether a separate gRPC call advances in its host's queue, so a large proposal stays
           // until its host is silent. Repeating it would add its bytes to a log that may already be the bottleneck.
           limitMs: command.length > STREAMED_BYTES_MAX ? Number.POSITIVE_INFINITY : HOST_SILENCE_TIMEOUT_MS,
+          stallMs,
           again,
         }),
       close: (session, limit, again) =>

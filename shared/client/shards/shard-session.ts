@@ -32,6 +32,8 @@ export interface SessionCalls {
 export interface SessionProposal {
   readonly session: SessionState;
   readonly command: Uint8Array;
+  /** See `AttemptPolicy.stallMs`. */
+  readonly stallMs?: () => number;
   /** Called with the host of each attempt. */
   onAttempt?(address: string): void;
   /** Called before each retry. If it returns false, the proposal fails with this error instead. */

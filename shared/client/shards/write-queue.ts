@@ -104,6 +104,11 @@ export class WriteQueue {
     return this.#writes.weight >= BATCH_WEIGHT_MAX;
   }
 
+  /** The weight of the writes that were taken and have not ended. */
+  get openWeight(): number {
+    return this.#progress.open;
+  }
+
   add(write: Write): void {
     if (this.#writes.wouldWaitTooLong(write.timeoutMs, this.#progress)) {
       this.#reject(write);

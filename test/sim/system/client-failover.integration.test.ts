@@ -5,6 +5,7 @@ import { KvClient } from "../../../nodehost/kv.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { connectWithAccess } from "../../../shared/client/objects/connect.js";
+import { kvAppend } from "../../kit/kv-keyspace.js";
 import { seedsOf } from "../../kit/volume.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
@@ -122,6 +123,22 @@ test("below feature level 11, KvClient proposes neither a session nor a batch", 
   const before = applied();
   const lengths = await run.system.world.until(Promise.all([1, 2, 3, 4, 5].map(() => kv.append("key", "x"))));
   assert.deepEqual([lengths, applied() - before], [[1, 2, 3, 4, 5], 5]);
+});
+
+test("below feature level 11, a session cannot make replicas store more results than those of 0.10 do", async (t) => {
+  const run = await LoadRun.open(1, { hosts: 3 });
+  const { world, apiAddresses, hostMachines } = run.system;
+  const shardId = run.shardOf("propose");
+  const host = (await openClient(run, 0)).client.host(defined(apiAddresses[0], "an address"));
+  const opened = await world.until(host.openSession(shardId));
+  const propose = (ahead: number) => {
+    const session = { ...opened, seriesId: opened.respondedTo + ahead };
+    return world.until(host.propose(shardId, kvAppend("key", "x"), { session }));
+  };
+  await propose(256);
+  for (const machine of hostMachines) t.mock.method(defined(machine.host, "a host"), "featureLevelOf", () => 10);
+  await propose(16);
+  await assert.rejects(propose(17), { code: "DL_ERR_SHARD_NOT_READY", outcome: "rejected" });
 });
 
 test("a client's first write does not wait for its connection to a frozen leader", async () => {
