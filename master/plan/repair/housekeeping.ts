@@ -193,11 +193,15 @@ export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecor
 /**
  * True if the replica is removed, but a voter or witness has not reported the new membership yet. If the leader failed
  * now, such a member would count by the old membership, and could need the removed replica's vote to elect a leader.
+ * A member that is being promoted counts too, because it may already be a voter.
  */
 function mayStillBeNeeded(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaId): boolean {
   const { shardId, confirmed, tombstone } = shard;
   if (confirmed === undefined || !confirmed.removed.has(replicaId) || tombstone) return false;
-  return [...confirmed.voters, ...confirmed.witnesses].some(([memberId, hostId]) => {
+  const operation = ctx.view.db.operations.get(shard.operationId);
+  const step = operation?.steps[operation.step];
+  const promoted = step?.kind === "promote" ? step.targets.map((to) => [to.replicaId, to.hostId] as const) : [];
+  return [...confirmed.voters, ...confirmed.witnesses, ...promoted].some(([memberId, hostId]) => {
     const info = ctx.view.reports.replicaOn(hostId, shardId, memberId);
     return info !== undefined && info.fault === "" && compareMembershipVersions(info, confirmed) < 0;
   });
