@@ -215,7 +215,8 @@ export function readValueArgument({ verb, value, flags }: Pick<KvCall, "verb" | 
   }
   if (flags.file === undefined) return encodeKvText(value ?? "");
   try {
-    return readFileSync(flags.file === "-" ? process.stdin.fd : flags.file);
+    // Using `process.stdin` would make a pipe non-blocking, and the read would fail if the writer is slow.
+    return readFileSync(flags.file === "-" ? 0 : flags.file);
   } catch (error) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `file: ${errorText(error)}`);
   }

@@ -9,9 +9,10 @@
  * - 4: no answer in time, so the outcome is unknown
  * - 70: fatal error
  */
-import { type Command, CommanderError } from "commander";
+
 import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { type Command, CommanderError } from "./commander.js";
 import { escapeControlChars } from "./escape.js";
 
 /** The exit codes of the CLI. */

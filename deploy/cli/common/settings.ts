@@ -2,7 +2,7 @@
  * Generates the options of `master`, `nodehost` and `serve` from the settings in shared/config, and loads the settings of a
  * process.
  */
-import { type Command, Option } from "commander";
+
 import {
   DEFAULT_APPS,
   type LoadedConfig,
@@ -11,6 +11,7 @@ import {
   type ProcessKind,
   settingsOf,
 } from "../../../shared/config/index.js";
+import { type Command, Option } from "./commander.js";
 import { readConfigFile } from "./config-file.js";
 
 /** The parsed options of a command line. The keys are the option names in camel case. */

@@ -1,5 +1,6 @@
 /** Every way to start a server gives it the V8 flags of its role, and a host its share of the memory. */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -23,10 +24,13 @@ launcher.startUp = (role) => {
   writeFileSync(__dirname + "/" + process.pid + ".seen", role + " " + availableMemoryBytes() / ${FREE_BYTES});
 };`;
 
+/** Using `process.stdin` makes a pipe non-blocking, for every process that reads from it. */
+const FORBID_STDIN = `Object.defineProperty(process, "stdin", { get: () => process.exit(99) });`;
+
 /** Resolves to the process, and a function that lists the role and the memory share of it and its descendants. */
-async function start(t: TestContext, program: string, words: string) {
+async function start(t: TestContext, program: string, words: string, probe = PROBE) {
   const cwd = await tempDir();
-  writeFileSync(join(cwd, "probe.cjs"), PROBE);
+  writeFileSync(join(cwd, "probe.cjs"), probe);
   const env = { NODE_OPTIONS: `--require ${JSON.stringify(join(cwd, "probe.cjs"))}` };
   const args = [program, ...words.split(" "), "--json"];
   const child = new DrumlineProcess({ name: "server", args, cwd, env, logPath: join(cwd, "log") });
@@ -34,6 +38,19 @@ async function start(t: TestContext, program: string, words: string) {
   const files = (): string[] => readdirSync(cwd).filter((name) => name.endsWith(".seen"));
   return { child, seen: () => files().map((name) => readFileSync(join(cwd, name), "utf8")) };
 }
+
+test("a server does not open standard input, which it may share with a shell", async (t) => {
+  const { child } = await start(t, COMMAND, "broker --port 0", FORBID_STDIN);
+  await child.ready();
+  await child.stop();
+});
+
+test("kv reads a value from standard input without making it non-blocking", () => {
+  const program = `${FORBID_STDIN}
+    const { readValueArgument } = require(${JSON.stringify(join(ROOT, "dist", "deploy", "cli", "admin", "kv.js"))});
+    process.stdout.write(readValueArgument({ verb: "put", flags: { file: "-" } }));`;
+  assert.equal(execFileSync(process.execPath, ["-e", program], { input: "hello", encoding: "utf8" }), "hello");
+});
 
 test("hosts under --instances get the flags of a host, and divide the memory", async (t) => {
   const words = "nodehost --data data --ports 0 --deployment-id 7 --nats nats://127.0.0.1:1 --instances 2";

@@ -2,7 +2,7 @@
  * Defines the commands of `drumline` and their options. The files that implement the commands are loaded only when
  * needed, so that every command starts quickly.
  */
-import { Command, Option } from "commander";
+
 import type { Access } from "../../../shared/access/index.js";
 import { MasterClient } from "../../../shared/client/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
@@ -29,6 +29,7 @@ import {
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import { loadCliAccess } from "../common/access.js";
 import type { CliAction, CliActionWrapper, CliContext } from "../common/call.js";
+import { Command, Option } from "../common/commander.js";
 import { EXIT_CODES, failureReportOf, parseInvocation } from "../common/failure.js";
 import { enableHostNames } from "../common/host-names.js";
 import { resolveMasterApiAddresses } from "../common/masters.js";
