@@ -39,7 +39,7 @@ test("defaults of new shards", async (t) => {
     assert.deepEqual(await masters.createShards(2, { ...KV, key: "old" }), old);
     assert.deepEqual(await events("shard.created"), before);
     assert.deepEqual(await specOf(1), INITIAL);
-    await assert.rejects(masters.createShards(2, { ...KV, key: "old", voters: 1 }), /another spec/);
+    await assert.rejects(masters.createShards(2, { ...KV, key: "old", voters: 1 }), /voters 3, not voters 1/);
     await masters.deleteShard(2, TIMEOUT);
     await assert.rejects(masters.createShards(2, { ...KV, key: "old" }), /which is deleted/);
   });

@@ -257,7 +257,7 @@ test("the preview of a changed rule shows the voters that move; a rule without m
   const nowhere = changed("member=3;gpu");
   assert.match(
     nowhere.against,
-    /voter 1 on h\d violates a rule, and no other host can take it: .*1 without gpu.*; voter 2 on/,
+    /voter 1 on h\d violates a rule, and no other host can take it: .*4 without gpu; voter 2 on/,
   );
   const some = changed("member=3;disk=ssd");
   assert.match(
