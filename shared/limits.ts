@@ -145,8 +145,8 @@ export const LIMITS = {
   /** Maximum time between two syncs of an on-disk state machine. */
   machineSyncIntervalMs: 180_000,
   /**
-   * Sessions of one shard. All replicas must apply the same session limits (this one and the next two), so versions
-   * that run together must have the same values.
+   * Sessions of one shard. All replicas must apply the same session limits (this one and the next two), so a limit
+   * can rise only with a feature level.
    */
   sessionsPerShardMax: 4096,
   /** Results that are stored per session. Below feature level 11, hosts accept only proposals that need at most 16. */

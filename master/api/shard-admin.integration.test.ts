@@ -115,7 +115,7 @@ describe("commands for shards and hosts", () => {
     await change(["voters", "witnesses"], { voters: 3, witnesses: 0 });
     const paused = await d.call(MASTER_SERVICE.getPlan, { shardId: 1 });
     assert.deepEqual(paused.actions, []);
-    // A dry run plans from the current reports, and plans nothing while they show no settled leader.
+    // A dry run plans from the current reports, which arrive in the background.
     const dry = await eventually("the dry run has an action", async () => {
       const plan = await d.call(MASTER_SERVICE.getPlan, { shardId: 1, dryRun: true });
       return plan.actions.length > 0 ? plan : undefined;

@@ -54,7 +54,7 @@ export function captureStateBeforeCommand(state: MasterState, command: MasterCom
     replacedName: replacement && nameAfterReplacement(state, replacement),
     hadKeyspace,
     count: isFeatureEnabled(state, "commandsOf09") ? pluralize : alwaysPlural,
-    subjectOf: isFeatureEnabled(state, "commandsOf11") ? keyspaceSubject : noSubject,
+    subjectOf: keyspaceSubjectAt(state),
   };
 }
 
@@ -64,8 +64,8 @@ export function keyspaceSubject(keyspace: string): string {
 }
 
 /** Masters of 0.10 store no subject for a keyspace, and all masters must store the same event. */
-function noSubject(): string {
-  return "";
+function keyspaceSubjectAt(state: MasterState): (keyspace: string) => string {
+  return isFeatureEnabled(state, "commandsOf11") ? keyspaceSubject : () => "";
 }
 
 function alwaysPlural(count: number, noun: string): string {
@@ -173,7 +173,7 @@ function keyspaceEvent(
 export function eventForSplitCommand(c: SplitCommand, state: MasterState): NewEvent | undefined {
   if (c.kind === "setWantedShards") {
     const text = `keyspace ${c.keyspace}: shards ${c.wanted}: ${c.reason}`;
-    const subject = isFeatureEnabled(state, "commandsOf11") ? keyspaceSubject(c.keyspace) : noSubject();
+    const subject = keyspaceSubjectAt(state)(c.keyspace);
     return event(c.atMs, "info", "keyspace.changed", { subject, text });
   }
   const split = state.splits.get(c.shardId);

@@ -79,7 +79,7 @@ function select(db: MasterStateView, query: EventQuery): Selected[] {
   return selected;
 }
 
-/** What a filter by shard or keyspace selects: the events of these shards, and some further events. */
+/** An event passes a filter by shard or keyspace if its shard is in `shardIds`, or if it is in `events`. */
 interface Scope {
   readonly shardIds: ReadonlySet<ShardId>;
   readonly events: ReadonlySet<EventRecord>;

@@ -40,9 +40,9 @@ export const STRIKES = 4;
 const FINISH_MS = [0, 100, 30, 300, 100];
 /** The head of a snapshot, the declarations of indexes, and the last answer. */
 const EMPTY_BYTES = 1_200;
-/** What each remembered backup hold adds to that. A shard remembers a bounded number of them. */
+/** The snapshot of an empty shard grows by this size for each backup hold that the shard remembers. */
 const HOLD_BYTES = 40;
-/** What webhooks.ts adds to that: its type in the head, and the totals of the idempotency keys. */
+/** With webhooks.ts, the snapshot also contains its type and the totals of the idempotency keys. */
 const EMPTY_WEBHOOK_BYTES = 200;
 /** Tests and planted bugs rely on what the seeds up to this one do, so these draw none of `LATER_FAULTS`. */
 const FIXED_SEEDS = 100;
