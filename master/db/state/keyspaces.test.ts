@@ -115,3 +115,13 @@ test("a change reaches all shards, also later ones, or none; what it does not na
   assert.equal(state.keyspaces.get("accounts")?.spec.voters, 5);
   assert.equal(state.events.at(-1)?.kind, "keyspace.changed");
 });
+
+test("the event of a keyspace has a subject only from feature level 11, because masters of 0.10 store none", () => {
+  const subjects = [10, 11].map((featureLevel) => {
+    const state = fresh();
+    state.featureLevel = featureLevel;
+    assert.equal(apply(state, made([0])).code, "ok");
+    return state.events.at(-1)?.subject;
+  });
+  assert.deepEqual(subjects, ["", "keyspace:accounts"]);
+});
