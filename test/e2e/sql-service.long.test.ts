@@ -135,7 +135,7 @@ test("the commands of the guide print what it says", async (t) => {
     "package.json": {},
     "tasks-app.mts": app,
     "second-release.mts": app.replace("  queries: {", `${printed(GUIDE, "added:")}$&`),
-    "trial.mjs": withFreePorts(printed(GUIDE, 'name: "trial"')),
+    "trial.mjs": withFreePorts(printed(GUIDE, 'propose("trial"')),
     "tasks.mjs": withFreePorts(printed(GUIDE, "const parameters")),
     "enable.mjs": withFreePorts(printed(GUIDE, '"enable"')),
   });
