@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { HostClient } from "../../shared/client/hosts/host-client.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { runCaptured } from "../../test/kit/backups.js";
 import { Mirror } from "../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../test/kit/shelves.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { longTest } from "../../test/kit/volume.js";
-import { HANG_MS } from "../../test/kit/wait.js";
+import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { parseChangeLogFlag, parseChangeLogSize } from "./change-log.js";
 import { type OpenDeploymentOptions, open } from "./index.js";
 
@@ -91,6 +92,18 @@ test("commands turn the log on and off, and a reader that waits learns of that a
   await failsWith(off, () => run(data, "keyspace change main --change-log off"));
   await run(data, "keyspace create other --app main --voters 1 --shards 1 --change-log 2MiB");
   assert.equal(JSON.parse(await run(data, "object status other --json")).shards[0].changeLog.bytesMax, 2 * 2 ** 20);
+});
+
+test("an idle reader watches each shard, and not only the shard of one key", async (t) => {
+  const drumline = await opened(t, await tempDir(), { shards: 3, changeLog: true });
+  const { mock } = t.mock.method(HostClient.prototype, "openWatch");
+  const feed = drumline.changes();
+  while ((await feed.next()).value?.caughtUp === false);
+  const waiting = feed.next();
+  await eventually("three watches", () => mock.callCount() >= 3);
+  assert.deepEqual(mock.calls.map((call) => call.arguments[0]).sort(), [1, 2, 3]);
+  await feed.return();
+  assert.equal((await waiting).done, true);
 });
 
 longTest("the largest states and rows of many shards reach a reader", async (t) => {

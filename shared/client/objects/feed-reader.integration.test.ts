@@ -1,6 +1,7 @@
 /** The change feed on one shard, against a plain mirror. test/sim/hosts/feed-readers.ts adds faults and splits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/feed/feed-page-builder.js";
 import { decodeFeedPosition } from "../../../nodehost/objects/feed/feed-position.js";
 import { type ChangeBatch, collection, defineObject } from "../../../nodehost/objects.js";
@@ -10,6 +11,7 @@ import { Mirror } from "../../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { volume } from "../../../test/kit/volume.js";
 import { OpError } from "../../errors.js";
+import { encodeValue } from "../../objects/value.js";
 import { decodeFeedCursor, encodeFeedCursor } from "./feed-cursor.js";
 import { FeedReader } from "./feed-reader.js";
 
@@ -167,6 +169,35 @@ test("the format of a cursor does not change", () => {
   for (const at of position.keys()) assert.throws(() => decodeFeedPosition(position.subarray(0, at)), INVALID);
   const formats = [{ type: "a", checksum: 9, isListed: true }];
   assert.deepEqual(decodeFeedPosition(Uint8Array.of(...position, 1, 1, 97, 9, 1)).formats, formats);
+});
+
+test("an idle feed yields a mark every `idleMs`, even if its watches keep waking it in vain", async () => {
+  let nowMs = 0;
+  const page = { value: encodeValue({ changes: [], position: Uint8Array.of(1), isAtEnd: true }, "page"), index: 1 };
+  const port = {
+    route: {
+      async call() {
+        assert.ok(nowMs < 60_000, "the feed yields no mark");
+        return page;
+      },
+      async *watch() {
+        yield { value: Uint8Array.of(1), index: 1 };
+      },
+    },
+    successors: () => assert.fail(),
+    closed: new AbortController().signal,
+    shards: async () => [{ shardId: 1, firstSlot: 0, lastSlot: 1 }],
+    now: () => nowMs,
+    async sleep(ms: number, signal: AbortSignal) {
+      await setImmediate();
+      if (!signal.aborted) nowMs += ms;
+    },
+  };
+  const times: unknown[] = [];
+  for await (const { mark } of new FeedReader(port, { idleMs: 2_000 }, true).batches()) {
+    if (times.push(mark?.toMs) === 3) break;
+  }
+  assert.deepEqual(times, [0, 2_050, 4_100]);
 });
 
 for (const code of ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_DEPLOYMENT_MISMATCH"] as const) {

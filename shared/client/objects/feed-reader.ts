@@ -165,14 +165,18 @@ export class FeedReader {
     try {
       if (reasons.some((reason) => reason?.aborted)) return;
       let caughtUpAt: string | undefined;
+      let yieldedMs = 0;
       for (let isDue = false; !signal.aborted;) {
         const startMs = this.#port.now();
         const batch = await this.#read();
         const isIdle = batch.cursor === caughtUpAt;
         caughtUpAt = batch.caughtUp ? batch.cursor : undefined;
         if (signal.aborted) return;
-        if (!isIdle || isDue) yield batch;
-        isDue = isIdle && (await this.#waitForChange());
+        if (!isIdle || isDue) {
+          yield batch;
+          yieldedMs = this.#port.now();
+        }
+        isDue = isIdle && (await this.#waitForChange(yieldedMs));
         if (batch.caughtUp) await this.#pause(startMs);
       }
     } catch (error) {
@@ -274,13 +278,18 @@ export class FeedReader {
     if (leftMs > 0) await this.#port.sleep?.(leftMs, this.#ended.signal);
   }
 
-  /** Waits until a shard may have changes, and resolves to false. Resolves to true if `idleMs` passes first. */
-  async #waitForChange(): Promise<boolean> {
+  /**
+   * Waits until a shard may have changes, and resolves to false. Resolves to true once `idleMs` have passed since the
+   * last batch, at `yieldedMs`. So watches that fail, or wake the feed in vain, do not hold up the marks.
+   */
+  async #waitForChange(yieldedMs: number): Promise<boolean> {
     if (this.#ended.signal.aborted) return false;
     this.#woken = new AbortController();
     const { signal } = this.#woken;
     for (const shard of this.#shards) if (!this.#watched.has(shard.shardId)) void this.#watch(shard);
-    for (let leftMs = this.#options.idleMs ?? Number.POSITIVE_INFINITY; leftMs > 0; leftMs -= IDLE_CHECK_MS) {
+    const { idleMs = Number.POSITIVE_INFINITY } = this.#options;
+    // The clock may have been set back.
+    for (let leftMs = idleMs - Math.abs(this.#port.now() - yieldedMs); leftMs > 0; leftMs -= IDLE_CHECK_MS) {
       await (this.#port.sleep?.(Math.min(leftMs, IDLE_CHECK_MS), signal) ?? once(signal, "abort"));
       if (signal.aborted) return false;
       // When a restored keyspace is promoted, it takes over this keyspace's name. The watches on the former shards do

@@ -20,7 +20,7 @@ import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
 import { checkShardName } from "../../input/shard-name.js";
-import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
+import { isShardOperationCall, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import { canRetryOnAnotherHost } from "../../retry.js";
 import type { Index, ShardId } from "../../types/ids.js";
@@ -291,10 +291,12 @@ export class ShardClient {
   ): Watch {
     const keys = typeof by === "string" ? undefined : by;
     const object = keys && decodeWatchQuery(query);
+    // The change feed watches the log of a shard, so it has no key to follow.
+    const isOfShard = object === undefined || (isShardOperationCall(object) && object.name === "changes");
     let watched = shardId;
     const epoch = this.#epoch;
     const locate = (after: Index): ShardId => {
-      if (keys === undefined || object === undefined) return watched;
+      if (keys === undefined || isOfShard) return watched;
       // After its first value a watch must not move to another shard, which could have an older state. A split is the
       // exception, because a child shard continues its parent's history.
       watched = after === 0 ? keys.locate(watched, object.key) : (keys.childOf(watched, object.key) ?? watched);
