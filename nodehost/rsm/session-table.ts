@@ -17,6 +17,9 @@
  * opens it again at index 500. All series that the client has used are at most 500, so the new session refuses them as
  * stale, and nothing is applied twice.
  *
+ * The exception is a `BatchingSession`, which also uses up a series for each batch that is rejected before the log. It
+ * is protected only while it has skipped fewer series than the shard has logged entries of others.
+ *
  * After a crash, an on-disk state machine does not reapply the entries that it already contains, so their results are
  * lost. For these state machines, only the set of applied series is replicated state. Results affect neither the hash
  * nor evictions, and when they exceed the byte limit, the oldest results are dropped.

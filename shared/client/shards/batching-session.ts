@@ -51,7 +51,8 @@ const PACED_BATCHES = 4;
 /**
  * An attempt may make no progress for this multiple of the last batch's queueing delay, which is its latency above the
  * shortest one. On an overloaded log, each flush takes several times as long as the previous one, and a repeated batch
- * would only wait behind its own first attempt.
+ * would only wait behind its own first attempt. A leader that is cut off from its peers looks the same, so the attempt
+ * leaves half of the batch's time for another host.
  */
 const STALL_DELAYS = 10;
 /** The first and the longest wait until a shard that cannot apply batches is asked again. */
@@ -158,6 +159,8 @@ export class BatchingSession {
     if (this.#queue.isEmpty && this.#batches.length === 0) {
       this.#poll?.cancel();
       this.#poll = undefined;
+      // The backlog is gone, so its delay says nothing about the next batch.
+      this.#latencyMs = Math.min(this.#latencyMs, this.#shortestLatencyMs);
     }
     while (!this.#queue.isEmpty && this.#maySendNext(nowMs)) {
       const batch = createBatch(this.#queue.takeBatch());
@@ -237,7 +240,7 @@ export class BatchingSession {
     };
     try {
       const limit = abandoned === undefined ? { timeoutMs } : { timeoutMs, signal: abandoned.signal };
-      const stallMs = (): number => STALL_DELAYS * Math.max(0, this.#latencyMs - this.#shortestLatencyMs);
+      const stallMs = (): number => Math.min(STALL_DELAYS * (this.#latencyMs - this.#shortestLatencyMs), timeoutMs / 2);
       const proposal = { session, command, onAttempt, mayRetry, stallMs };
       const answer = await proposeWithSessionRetries(this.#calls, proposal, limit, isUncertain);
       const results = writes.length === 1 ? [answer] : decodeBatchedResults(answer.data, writes.length);

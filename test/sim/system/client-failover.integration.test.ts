@@ -88,6 +88,33 @@ for (const fault of ["crash", "freeze"] as const) {
   });
 }
 
+for (const [when, idleMs, pauseMaxMs] of [
+  ["long after", 3_000, 3_000],
+  ["right after", 0, 7_000],
+] as const) {
+  test(`${when} a slow flush, a write of KvClient leaves a leader that is cut off from its peers`, async () => {
+    const run = await LoadRun.open(1, { hosts: 3 });
+    const { world, cluster, hostMachines } = run.system;
+    const shardId = run.shardOf("propose");
+    const kv = new KvClient((await openClient(run, 0)).client, shardId);
+    const { address } = cluster.machine(defined(run.ledger.leaderOf(shardId), "a leader"));
+    const peers = hostMachines.map((machine) => machine.address).filter((other) => other !== address);
+    await world.until(kv.append("length", "x"));
+    for (const { disk } of hostMachines) disk.durableWriteMs = () => 600;
+    let startMs = 0;
+    const cutAndWrite = (): Promise<number> => {
+      for (const { disk } of hostMachines) disk.durableWriteMs = () => 1;
+      cluster.network.partition([address], peers);
+      startMs = world.nowMs;
+      return kv.append("length", "x");
+    };
+    const slow = kv.append("length", "x");
+    if (idleMs > 0) await world.until(slow).then(() => world.run(idleMs));
+    assert.equal(await world.until(slow.then(cutAndWrite)), 3);
+    assert.ok(world.nowMs - startMs < pauseMaxMs, `${world.nowMs - startMs} ms`);
+  });
+}
+
 test("a small write of KvClient does not wait behind an upload", async () => {
   const run = await LoadRun.open(1, { hosts: 3 });
   const kv = new KvClient((await openClient(run, 0)).client, run.shardOf("propose"));
