@@ -109,7 +109,9 @@ export class AdminRequests {
     const { world } = this.#system;
     for (let attempt = 0; attempt < 100; attempt++) {
       const master = this.#system.leader()?.master;
-      if (master !== undefined) {
+      const revisions = [...this.#system.masters.values()].map(({ store }) => store.view().revision);
+      // A master that was frozen may still believe that it leads, and lack the request that is to be undone.
+      if (master !== undefined && master.store.view().revision === Math.max(...revisions)) {
         const command = wanted();
         if (command === undefined) return;
         this.#commit(master, command);
