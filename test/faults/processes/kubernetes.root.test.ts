@@ -45,7 +45,8 @@ async function deploy(pods: Pods): Promise<void> {
 
 async function copyToBucket(t: TestContext, pods: Pods): Promise<void> {
   const bucket = await startBucket(t, pods.net.prefix(pods.jobAt));
-  pods.install("rclone");
+  // The image of rclone has awk. On Debian, /usr/bin/awk is only a link into /etc, which the pods do not get.
+  for (const program of ["rclone", "awk"]) pods.install(program);
   copyFileSync(bucket.config, join(pods.dir, "rclone.conf"));
   await pods.follow(printed(README, "cronjob.yaml"));
   await pods.runJob("drumline-offsite");
