@@ -7,7 +7,7 @@ const PAGE = "nodehost/objects/feed/feed-page-builder.ts";
 const BUGS: readonly Mutant[] = [
   {
     id: "change-log-trims-too-much",
-    seed: ["objects", 7],
+    seed: ["objects", 1],
     file: LOG,
     find: "const keptFrom = this.end - this.bytesMax;",
     replace: "const keptFrom = this.end - this.bytesMax / 4;",
@@ -15,7 +15,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "feed-skips-what-was-trimmed",
-    seed: ["objects", 8],
+    seed: ["objects", 1],
     file: "nodehost/objects/feed/feed-position.ts",
     find: "if (position.offset < log.start) {",
     replace:

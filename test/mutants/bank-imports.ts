@@ -15,12 +15,13 @@ const BUGS: readonly Mutant[] = [
     find: "keepsIncarnation: true",
     replace: "keepsIncarnation: false",
     invariant: "a correction with keepWork leaves a payout stuck",
+    seed: ["objects", 2],
   },
 ];
 
 export const IMPORTS: readonly Mutant[] = BUGS.map((bug) => ({
+  seed: ["objects", 1],
   ...bug,
   objects: true,
   faults: "recovery,correction,split,crash",
-  seed: ["objects", 1],
 }));

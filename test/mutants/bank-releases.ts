@@ -79,7 +79,7 @@ const BUGS: readonly Mutant[] = [
     find: "args, origin, from };",
     replace: "args, origin, from: from === 0 ? from : undefined };",
     invariant: "the call of an effect is booked in the wrong unit",
-    seed: ["objects", 12],
+    seed: ["objects", 43],
   },
   {
     id: "import-drops-effects",
