@@ -80,7 +80,7 @@ async function runGroup({ name, files, processes, atOnce, hasLongVolume }, budge
   rmSync(summary, { force: true });
   const env = testEnvironment({ DRUMLINE_TEST_SUMMARY: summary, DRUMLINE_TEST_LONG: hasLongVolume ? "1" : "" });
   // Only the npm registry may need the machine's extra certificates. Node would load them in every process.
-  if (!files.some((path) => path.endsWith(".registry.test.ts"))) delete env.NODE_EXTRA_CA_CERTS;
+  if (!files.some((path) => /(\.registry|\/image\.root)\.test\.ts$/.test(path))) delete env.NODE_EXTRA_CA_CERTS;
   const program = ["test/run/group.mjs", `--at-once=${atOnce}`];
   const compiled = processes.map((paths) => paths.map((path) => `dist/${path.replace(/ts$/, "js")}`).join(","));
   const startedMs = performance.now();
