@@ -41,7 +41,7 @@ import {
   TYPE,
 } from "./release-model.js";
 import { type Backup, backUp, restoreShards } from "./sim-backups.js";
-import { SimObjects } from "./sim-objects.js";
+import { LATE_MS, SimObjects } from "./sim-objects.js";
 import { mayRepeat, type Range, shardIn } from "./sim-registry.js";
 import { SimSplits } from "./sim-splits.js";
 
@@ -203,7 +203,7 @@ class Run {
         field: random.int(9),
       };
       try {
-        const id = Number(unwrapAnswer(await this.#objects.call(key, "edit", [edit], random.int(HOSTS.length))));
+        const id = Number(unwrapAnswer(await this.#command(this.#objects.callOf(key, "edit", [edit]))));
         const release = this.#releases.find((one) => one.id === id) ?? assert.fail(`release ${id} still runs`);
         this.#note(`release ${id} runs ${key} ${JSON.stringify(edit)}`);
         assert.ok(!this.#model.isTooNew(key, release), `release ${id} has changed the newer ${key}`);
@@ -213,6 +213,17 @@ class Run {
         if (!isRefused || !isOpError(error) || error.code !== "DL_ERR_INVALID_OPERATION") throw error;
         this.failures.push("a command of a refused object");
       }
+    }
+  }
+
+  /** A split shard forwards calls. If it leaves the outcome unknown, a late delivery may still run under newer code. */
+  async #command(call: ObjectCall): Promise<ObjectAnswer> {
+    try {
+      return await this.#objects.send(call, this.#random.int(HOSTS.length));
+    } catch (error) {
+      if (!isOpError(error) || error.outcome !== "unknown") throw error;
+      await this.#objects.pause(2 * LATE_MS);
+      return await this.#objects.send({ ...call, shardId: shardIn(this.#splits.registry.ranges, call.key) });
     }
   }
 

@@ -6,6 +6,7 @@ import { isOpError, OpError } from "../../../nodehost/index.js";
 import type { ObjectPeers } from "../../../nodehost/objects/ports/replica-port.js";
 import { defined } from "../../../shared/assert.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
+import { copyError } from "../../../shared/errors.js";
 import { type ObjectAnswer, type ObjectCall, stripOnBehalfTypePrefix } from "../../../shared/objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
@@ -117,11 +118,16 @@ export class SimRegistry {
 
   async #call(call: ObjectCall, timeoutMs: number, signal: AbortSignal | undefined): Promise<ObjectAnswer> {
     const { world } = this.#objects.cluster;
+    let isInDoubt = false;
     for (const endMs = world.nowMs + timeoutMs; world.nowMs < endMs && signal?.aborted !== true;) {
       try {
         return await this.#objects.deliver(call);
       } catch (error) {
-        if (!mayRepeat(error)) throw error;
+        if (!isOpError(error)) throw error;
+        // As in the real client, a rejection says nothing about an earlier attempt, which may still arrive.
+        const isHidden = isInDoubt && error.outcome === "rejected";
+        if (!mayRepeat(error)) throw isHidden ? copyError(error, { outcome: "unknown" }) : error;
+        isInDoubt ||= error.outcome === "unknown";
       }
       await this.#objects.pause(1 + world.random.int(10));
     }
