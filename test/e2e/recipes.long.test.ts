@@ -217,11 +217,13 @@ test("the recipes that undo a mistake change nothing once their restored keyspac
   await project.type(printed(BACKUPS, "backup verify"));
   const exported = () => project.type("npx drumline object export main");
   const before = await exported();
-  for (const recipe of [printed(RECOVERY, "object import"), printed(RECOVERY, "keyspace promote")]) {
+  const promote = /`(npx drumline keyspace promote .*?)`/.exec(readFileSync(join(ROOT, RECOVERY), "utf8"))?.[1];
+  for (const recipe of [printed(RECOVERY, "object import"), promote ?? assert.fail("the page promotes nothing")]) {
     await project.type(`echo '{"type":"order","key":"o-1","state":{}}' > wrong.jsonl`);
     await project.type("npx drumline object import main wrong.jsonl --replace --drop-rows --drop-work");
     assert.notEqual(await exported(), before);
     await project.type(printed(RECOVERY, "--as yesterday"));
+    if (recipe === promote) await project.type("npx drumline keyspace delete main --yes");
     await project.type(recipe);
     assert.equal(await exported(), before);
     await assert.rejects(project.type(recipe), /DL_ERR_KEYSPACE_NOT_FOUND/);
@@ -243,7 +245,9 @@ test("each run of a report has the current sums of the objects", { skip: NO_DUCK
   const earlier = await project.type(report);
   await drumline.object(Stock, "tea").supply(5, 250);
   // Half of an emoji, and a text that only looks like one in JSON.
-  await drumline.import([{ type: "order", key: "odd", state: { notes: ["\u{1F375}".slice(0, 1), "\\ud83c"] } }]);
+  const notes = ["\u{1F375}".slice(0, 1), "\\ud83c"];
+  // Without `version`, the import would add the fields of `initial`, and the index would list this order.
+  await drumline.import([{ type: "order", key: "odd", version: 1, state: { notes } }]);
   const output = await project.type(report);
   assert.notEqual(output, earlier);
   assert.match(readFileSync(join(project.dir, "objects.jsonl"), "utf8"), /"notes":\["","\\\\ud83c"\]/);
