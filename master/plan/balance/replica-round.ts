@@ -5,6 +5,7 @@
  * The emptiest hosts often cannot take replicas from the fullest hosts, because a shard must stay spread over its zones
  * and machines. Trying all pairs would be too slow for hundreds of hosts. So each host is compared with the emptiest
  * hosts of three classes: the hosts with the same labels, the other hosts in its zone, and all remaining hosts.
+ * A placement rule may exclude all of these, so it is also compared with one further host, which changes over time.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -20,8 +21,8 @@ import { createBalanceGroupNamer, findCountImbalance, forecastReplicaCounts } fr
 import { mayMoveForBalance, planReplicaMove, type ShardMoveHistory, shardFactsIfMovable } from "./moves.js";
 
 /**
- * The search for one move tries at most `TARGETS_MAX` target hosts of each class (same labels, same zone, all others),
- * and `SHARDS_TRIED_MAX` shards for each target host.
+ * The search for one move tries the `TARGETS_MAX` emptiest hosts of each class (same labels, same zone, all others),
+ * and at most `SHARDS_TRIED_MAX` shards for each target host.
  */
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
@@ -52,6 +53,7 @@ export class ReplicaRound {
   readonly #awaited: ReadonlySet<ShardId>;
   readonly #counts: Map<HostId, number>;
   readonly #tolerance: number;
+  readonly #skipMs: number;
   /**
    * For each host, the shards that it will have when the current moves have finished, listed by group (such as a
    * keyspace). A host's shards are listed when they are first needed.
@@ -69,6 +71,7 @@ export class ReplicaRound {
     this.#hosts = hosts;
     this.#recent = recent;
     this.#awaited = awaited;
+    this.#skipMs = SKIP_MS_PER_HOST * hosts.length;
     ({ counts: this.#counts, tolerance: this.#tolerance } = forecastReplicaCounts(ctx, hosts));
   }
 
@@ -122,10 +125,13 @@ export class ReplicaRound {
     const left = { sameLabels: TARGETS_MAX, sameZone: TARGETS_MAX, other: TARGETS_MAX };
     const limit = this.#count(from) - this.#tolerance;
     const end = targets.findIndex((to) => this.#count(to) >= limit);
-    return targets.slice(0, end < 0 ? undefined : end).filter((to) => {
+    const emptier = targets.slice(0, end < 0 ? undefined : end);
+    const further = emptier[Math.floor(this.#ctx.nowMs / this.#skipMs) % emptier.length];
+    const isAmongEmptiest = (to: HostRecord): boolean => {
       if (labelsOf.get(to) === labelsOf.get(from)) return left.sameLabels-- > 0;
       return zoneOf(to) === zoneOf(from) ? left.sameZone-- > 0 : left.other-- > 0;
-    });
+    };
+    return emptier.filter((to) => isAmongEmptiest(to) || to === further);
   }
 
   *#moveFrom(from: HostRecord, targets: readonly HostRecord[]): SteppedComputation<PlannedAction | undefined> {
@@ -139,7 +145,7 @@ export class ReplicaRound {
       sample ??= this.#sampleOf(from);
       const any = this.#findCandidate(sample, from, to);
       if (any !== undefined) return this.#start(this.#findSpreadingCandidate(from, to) ?? any, to);
-      ctx.memory.startCooldown(fruitless, SKIP_MS_PER_HOST * this.#hosts.length);
+      ctx.memory.startCooldown(fruitless, this.#skipMs);
     }
     return undefined;
   }
