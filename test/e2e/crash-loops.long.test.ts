@@ -35,13 +35,14 @@ test("graceful restarts move no replicas; a crash loop and repeated freezes move
   }
   assert.deepEqual(await repairs(), []);
 
-  await limit.until("the host that crashes has no replica", async () => {
+  const status = (): Promise<string> => cluster.run(["status", "--config", cluster.configPath]);
+  // If its restarts are slow, the host loses its replicas for lagging before it has crashed often enough.
+  await limit.until("the host that crashes has no replica, and `status` says that it crashes", async () => {
     await crashing.process.kill();
     await restart(crashing);
     await awaitWrites(load, limit, 5);
-    return !(await holds(crashing));
+    return !(await holds(crashing)) && /: crashed \d+ times/.test(await status());
   });
-  assert.match(await cluster.run(["status", "--config", cluster.configPath]), /: crashed \d+ times/);
 
   await limit.until("the host that freezes has no replica", async () => {
     freezing.process.signal("SIGSTOP");

@@ -100,7 +100,7 @@ test("a Date survives the Node client, the browser client, HTTP, the command lin
   const file = join(await tempDir(), "objects.jsonl");
   const lines = await cli("export", "main");
   writeFileSync(file, lines.replace('"key":"node"', '"key":"copy"'));
-  await cli("import", "main", file);
+  await cli("import", "main", file, "--skip-existing");
   assert.deepEqual(await firstOf(daysOf(drumline, "copy")), { key: 1, value: { at: AT } });
   assert.equal(await cli("call", "main", "calendar", "copy", "echo", `[${AS_JSON}]`), `${AS_JSON}\n`);
   assert.ok((await cli("get", "main", "calendar", "copy")).includes(`"due":${AS_JSON}`));
