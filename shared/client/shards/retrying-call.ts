@@ -475,7 +475,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     // in that moment could only end with an unknown outcome.
     const begin = (): void => {
       const nowLeftMs = this.#leftMs();
-      this.#beginRound(pauseMs < leftMs || nowLeftMs > OPEN_CALL_POLL_MS ? nowLeftMs : 0);
+      this.#beginRound(pauseMs < leftMs || nowLeftMs > OPEN_CALL_POLL_MS ? nowLeftMs : Math.min(0, nowLeftMs));
     };
     const [retry, waitMs] = [{ endMs: this.#endMs, begin }, Math.min(pauseMs, Math.max(0, leftMs))];
     if (this.#isBusy || leftMs <= OPEN_CALL_POLL_MS) this.#hosts.retries.after(waitMs, retry);

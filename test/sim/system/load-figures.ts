@@ -58,6 +58,8 @@ export const FIXED_WORKLOADS: readonly FixedWorkload[] = [
   ...[2_011, 2_043, 2_061, 2_062, 73_033].map(overload),
   // Two mild overloads, and a new leader that begins with a high limit on open calls.
   ...[73_008, 73_052, 1_023].map(overload),
+  // A call's last attempt ends after its deadline, and it must not get the grace period again.
+  overload(3_530_014),
 ];
 
 export function lineOf(id: string, { misses, figures }: Measurement): string {
