@@ -10,6 +10,13 @@ import { seedsOf } from "../../kit/volume.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
 
+/** Lets the masters even out the leaders first, so that no transfer precedes the fault. */
+async function openSettled(seed: number): Promise<LoadRun> {
+  const run = await LoadRun.open(seed, { hosts: 3 });
+  await run.system.world.run(3_000);
+  return run;
+}
+
 /** The registry of the client streams from the host `followed`. */
 async function openClient(run: LoadRun, followed: number): Promise<{ client: ShardClient; registry: ShardRegistry }> {
   const { world, apiAddresses } = run.system;
@@ -56,7 +63,7 @@ const LATE_MS = 300;
 for (const fault of ["crash", "freeze"] as const) {
   test(`after a ${fault} of the host that the registry follows, KvClient applies each write once and in order`, async () => {
     for (const seed of seedsOf(1, 30)) {
-      const run = await LoadRun.open(seed, { hosts: 3 });
+      const run = await openSettled(seed);
       const shardId = run.shardOf("propose");
       const { client } = await openClient(run, run.ledger.leaderOf(shardId) ?? 0);
       const kv = new KvClient(client, shardId);
@@ -77,7 +84,7 @@ for (const fault of ["crash", "freeze"] as const) {
 
   test(`after a ${fault}, object calls reach the successor without a backoff`, async () => {
     for (const seed of seedsOf(1, 30)) {
-      const run = await LoadRun.open(seed, { hosts: 3 });
+      const run = await openSettled(seed);
       const { world, apiAddresses } = run.system;
       const client = await world.until(connectWithAccess(run.system.clientAccess(), apiAddresses, {}));
       const { lateMs } = await callThrough(run, { shardId: run.shardOf("command"), fault }, (number) =>
