@@ -529,6 +529,15 @@ test("Restarted, Wiped, Stopping, Maintenance, Removed", () => {
   assert.equal(b.state("h5"), "Removed");
 });
 
+test("a report that was made before the announcement of a stop, but sent after it, does not turn the stop into a crash", () => {
+  const { detector } = new Bench(1).lead();
+  const host = () => detector.view().hosts.get("h1");
+  assert.equal(detector.onReport(info("h1", 1_000, { stopping: true }), 0), "accepted");
+  assert.equal(detector.onReport(info("h1", 1_001), 0), "accepted");
+  assert.equal(detector.onReport(info("h1", 1, { incarnation: { counter: 2, nonce: "m" } }), 0), "accepted");
+  assert.deepEqual([host()?.state, host()?.crashedMs], ["Restarted", undefined]);
+});
+
 test("older starts, repeated reports, clones and replaced data sets are ignored", () => {
   const b = new Bench(1);
   assert.equal(b.detector.onReport(info("h1", 5), 0), "accepted");

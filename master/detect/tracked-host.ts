@@ -231,6 +231,9 @@ export class TrackedHost {
     if (restarted) this.#earlierNonce = this.incarnation?.nonce ?? "";
     this.#durableSequence =
       this.dataSetId === info.dataSetId ? Math.max(this.#durableSequence, info.durableSequence) : info.durableSequence;
+    // A stop is final for a process. An earlier report can still follow the announcement: if a new leading master asks
+    // for a full report, the host sends its last one again.
+    this.stopping = info.stopping || (this.stopping && this.dataSetId === info.dataSetId && !restarted);
     this.directoryFault = info.directoryFault;
     this.incarnation = info.incarnation;
     this.dataSetId = info.dataSetId;
@@ -245,7 +248,6 @@ export class TrackedHost {
     this.reporting = true;
     this.apiProbe = undefined;
     this.machine = info.labels["machine"] ?? "";
-    this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];
     this.roundTrips = new Map(
