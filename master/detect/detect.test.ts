@@ -538,6 +538,13 @@ test("a report that was made before the announcement of a stop, but sent after i
   assert.deepEqual([host()?.state, host()?.crashedMs], ["Restarted", undefined]);
 });
 
+test("a host that keeps reporting after it has announced a stop is up again", () => {
+  const b = new Bench(3).lead();
+  b.report("h1", { stopping: true });
+  b.run(2 * T.suspectMs);
+  assert.equal(b.state("h1"), "Up");
+});
+
 test("older starts, repeated reports, clones and replaced data sets are ignored", () => {
   const b = new Bench(1);
   assert.equal(b.detector.onReport(info("h1", 5), 0), "accepted");

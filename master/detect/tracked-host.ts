@@ -129,6 +129,7 @@ export class TrackedHost {
   #isolatedSinceMs = 0;
   #flaps: number[] = [];
   #sequence = 0;
+  #stopAnnouncedMs = Number.NEGATIVE_INFINITY;
   /** The nonce (random id) of the host's previous start. */
   #earlierNonce = "";
   /** The highest durable log sequence that the host has reported for this data set, across all its starts. */
@@ -231,9 +232,11 @@ export class TrackedHost {
     if (restarted) this.#earlierNonce = this.incarnation?.nonce ?? "";
     this.#durableSequence =
       this.dataSetId === info.dataSetId ? Math.max(this.#durableSequence, info.durableSequence) : info.durableSequence;
-    // A stop is final for a process. An earlier report can still follow the announcement: if a new leading master asks
-    // for a full report, the host sends its last one again.
-    this.stopping = info.stopping || (this.stopping && this.dataSetId === info.dataSetId && !restarted);
+    // An earlier report can closely follow the announcement of a stop: if a new leading master asks for a full report,
+    // the host sends its last one again.
+    if (restarted || this.dataSetId !== info.dataSetId) this.#stopAnnouncedMs = Number.NEGATIVE_INFINITY;
+    if (info.stopping) this.#stopAnnouncedMs = nowMs;
+    this.stopping = nowMs - this.#stopAnnouncedMs <= timing.suspectMs;
     this.directoryFault = info.directoryFault;
     this.incarnation = info.incarnation;
     this.dataSetId = info.dataSetId;
