@@ -113,7 +113,7 @@ longTest("the largest states and rows of many shards reach a reader", async (t) 
   const collections = { left: { rows: [1, 2, 3].map((key) => ({ key, value })) } };
   await drumline.import([
     ...shelves(100, 1),
-    ...["a", "b"].map((key) => ({ type: "shelf", key, state: { value }, collections })),
+    ...["a", "b"].map((key) => ({ type: "shelf", key, version: 1, state: { value }, collections })),
   ]);
   for (const options of [{ after }, {}]) {
     const mirror = new Mirror();
