@@ -81,10 +81,15 @@ async function withFaults(t: TestContext, storage: ObjectStorage): Promise<void>
 function hasReleased(machines: readonly BaseObjectMachine[], model: DataModel): boolean {
   const statuses = machines.flatMap(indexStatusOf);
   const newer = machines.flatMap((machine) => machine.newerObjects()).reduce((sum, [, count]) => sum + count, 0);
-  const { version, modulus } = model.release;
+  const { version, modulus, hasPlain } = model.release;
   const isDeclared = statuses.every((status) => status.version === version && status.each?.[0]?.version === modulus);
   const isScanned = machines.every(({ data }) => data.indexesOf("box").every(({ next }) => next === undefined));
-  return isDeclared && isScanned && newer === model.refused();
+  // A release may add the plain index and change nothing else.
+  const lacksPlain = machines.some(({ data }) => {
+    const indexes = data.indexesOf("box");
+    return hasPlain && indexes.length > 0 && !indexes.some(({ isPlain }) => isPlain);
+  });
+  return isDeclared && isScanned && !lacksPlain && newer === model.refused();
 }
 
 test("a shard agrees with the model through releases and rollbacks, and so does an import of its export", async () => {

@@ -175,7 +175,9 @@ longTest("a budget counts what its items take of the real heap", async (t) => {
         await host.shards.world.until(Promise.all(Array.from({ length: 100 }, (_, at) => fill(host, n + at))));
       await host.shards.world.run(2_000);
       collect();
-      sizes.push([process.memoryUsage().heapUsed, host.used(kind.split(" ")[0] as ShardBudgetName)]);
+      // The answer to an idempotency key is also remembered, which counts against a budget of its own.
+      const keyBytes = SHARDS.reduce((sum, id) => sum + host.shards.machine(id).data.keys.bytes, 0);
+      sizes.push([process.memoryUsage().heapUsed, keyBytes + host.used(kind.split(" ")[0] as ShardBudgetName)]);
     }
     const [real = 0, counted = 0] = [0, 1].map((at) => ((sizes[1]?.[at] ?? 0) - (sizes[0]?.[at] ?? 0)) / ITEMS);
     assert.ok(real < 1.25 * counted && counted < 2 * real, `${kind}: ${real} bytes each, counted as ${counted}`);
