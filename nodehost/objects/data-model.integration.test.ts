@@ -84,12 +84,12 @@ function hasReleased(machines: readonly BaseObjectMachine[], model: DataModel): 
   const { version, modulus, hasPlain } = model.release;
   const isDeclared = statuses.every((status) => status.version === version && status.each?.[0]?.version === modulus);
   const isScanned = machines.every(({ data }) => data.indexesOf("box").every(({ next }) => next === undefined));
-  // A release may add the plain index and change nothing else.
-  const lacksPlain = machines.some(({ data }) => {
+  // A release may add or remove the plain index and change nothing else.
+  const isPlainDone = machines.every(({ data }) => {
     const indexes = data.indexesOf("box");
-    return hasPlain && indexes.length > 0 && !indexes.some(({ isPlain }) => isPlain);
+    return indexes.length === 0 || indexes.some(({ isPlain }) => isPlain) === hasPlain;
   });
-  return isDeclared && isScanned && !lacksPlain && newer === model.refused();
+  return isDeclared && isScanned && isPlainDone && newer === model.refused();
 }
 
 test("a shard agrees with the model through releases and rollbacks, and so does an import of its export", async () => {
