@@ -23,3 +23,25 @@ test("light traffic before a burst does not lower the limit for that burst", () 
   window.enter(++position, 12_000_000, nowMs);
   assert.equal(window.hasCapacity(call, 300_000, nowMs), false);
 });
+
+/** Returns whether a log that holds 900 ms of work takes a command, after it has made no progress for `stalledMs`. */
+function takesCommand(owner: "host" | "replica", timeoutMs: number, stalledMs: number): boolean {
+  const window = new LogAdmissionWindow(owner, { ms: 0 });
+  let nowMs = 0;
+  // The latency grows while the throughput stays the same, so the log has a queue.
+  for (const tookMs of [50, 100, 200, 400]) {
+    window.enter(tookMs, 1_000 * tookMs, nowMs);
+    nowMs += tookMs;
+    window.leave(tookMs, () => nowMs);
+  }
+  window.enter(900, 900_000, nowMs);
+  nowMs += stalledMs;
+  return window.hasCapacity({ timeoutMs, deadlineMs: nowMs + timeoutMs }, 1_000, nowMs);
+}
+
+test("a short timeout counts only in the window of a replica, and only while its log has a queue", () => {
+  assert.equal(takesCommand("replica", 800, 0), false);
+  assert.equal(takesCommand("replica", 1_200, 0), true, "the command is in time");
+  assert.equal(takesCommand("replica", 800, 500), true, "a stall");
+  assert.equal(takesCommand("host", 800, 0), true);
+});

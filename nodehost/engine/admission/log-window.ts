@@ -38,8 +38,18 @@ const TARGET_MS = { host: 250, replica: 1_000 };
  * overload to impatient callers, and the limit that follows would slow down all callers.
  */
 const TIMEOUT_MS_MIN = 2_000;
+/**
+ * Replaces `TIMEOUT_MS_MIN` while the log has a queue, and so no stall. Below a replica's value, the errors of the
+ * estimates would hold back commands that are in time. A host keeps its minimum, because its limit affects all shards.
+ */
+const QUEUED_TIMEOUT_MS_MIN = { host: TIMEOUT_MS_MIN, replica: 500 };
 /** For a caller with little time left, this fraction of that time replaces `TARGET_MS`. */
 const TIMEOUT_SHARE = 1 / 4;
+/**
+ * The lowest target that a caller's remaining time can cause. A replica's state machine is idle while a batch commits,
+ * which costs too much of the throughput if the batches are shorter. `SAFE_SHARE` still applies.
+ */
+const TARGET_MS_MIN = { host: 0, replica: 200 };
 /**
  * A shard is quiet while it has at most this fraction of the contents of the host's log. It may then fill an overloaded
  * log to twice the usual limit, so that it can overtake the busy shards.
@@ -208,7 +218,7 @@ export class LogAdmissionWindow {
         this.#urgentMs = Math.min(this.#urgentMs, call.deadlineMs);
         return true;
       }
-    } else if (!this.#wouldBeLate(withTimeoutMin(call), nowMs)) return true;
+    } else if (!this.#wouldBeLate(this.#deadlineOf(call, nowMs), nowMs)) return true;
     if (this.isEmpty || this.#needsProbe(nowMs)) return true;
     this.#noteRefusal(call, isOverloaded, nowMs);
     return false;
@@ -276,11 +286,21 @@ export class LogAdmissionWindow {
   #noteRefusal(call: CallDeadline, isOverloaded: boolean, nowMs: TimeMs): void {
     this.#hasRefused = true;
     const longShare = isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom[this.#owner];
-    const hasLateEntry = this.#delayMs(nowMs) >= OVERLOAD_THRESHOLDS.waited * withTimeoutMin(call).timeoutMs;
+    const hasLateEntry = this.#delayMs(nowMs) >= OVERLOAD_THRESHOLDS.waited * this.#deadlineOf(call, nowMs).timeoutMs;
     const hasWaitedLong = hasLateEntry || waitedShareOf(call, nowMs) > longShare;
     if (!hasWaitedLong || this.isStalled(nowMs)) return;
     const endMs = nowMs + Math.min(OVERLOAD.timeouts * call.timeoutMs, OVERLOAD.msMax);
     this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
+  }
+
+  /** The deadline by which the window judges a command. It is later than the real one if the timeout is short. */
+  #deadlineOf(call: CallDeadline, nowMs: TimeMs): CallDeadline {
+    const { timeoutMs, deadlineMs } = call;
+    // The throughput has reached a plateau, and the log keeps moving.
+    const hasQueue =
+      this.#lastDelayMs >= this.#plateau.queueFromMs(this.#baseMs) && nowMs - this.#progressMs <= this.#measuredMs;
+    const minMs = hasQueue ? QUEUED_TIMEOUT_MS_MIN[this.#owner] : TIMEOUT_MS_MIN;
+    return timeoutMs >= minMs ? call : { timeoutMs: minMs, deadlineMs: deadlineMs - timeoutMs + minMs };
   }
 
   /** The size up to which an overloaded log may be filled when this command enters it. */
@@ -349,7 +369,8 @@ export class LogAdmissionWindow {
     // Leave half of the remaining time as a margin. It is better to lose the last bit of throughput
     // than to waste effort on commands that time out.
     const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs(), leftMs / 2);
-    return Math.max(this.#pipelineMs(), batchingMs, Math.min(TARGET_MS[this.#owner], TIMEOUT_SHARE * leftMs));
+    const targetMs = Math.min(TARGET_MS[this.#owner], Math.max(TARGET_MS_MIN[this.#owner], TIMEOUT_SHARE * leftMs));
+    return Math.max(this.#pipelineMs(), batchingMs, targetMs);
   }
 
   /**
@@ -401,15 +422,9 @@ export class LogAdmissionWindow {
   }
 }
 
-/** A new call with the shortest timeout that a window respects. The window keeps the log short for such a call. */
+/** A new call with the shortest timeout that a window always respects. The window keeps the log short for such a call. */
 export function urgentCall(nowMs: TimeMs): CallDeadline {
   return { timeoutMs: TIMEOUT_MS_MIN, deadlineMs: nowMs + TIMEOUT_MS_MIN };
-}
-
-function withTimeoutMin(call: CallDeadline): CallDeadline {
-  const { timeoutMs, deadlineMs } = call;
-  if (timeoutMs >= TIMEOUT_MS_MIN) return call;
-  return { timeoutMs: TIMEOUT_MS_MIN, deadlineMs: deadlineMs - timeoutMs + TIMEOUT_MS_MIN };
 }
 
 /** The fraction of its timeout for which a call has waited. */

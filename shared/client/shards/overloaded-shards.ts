@@ -4,6 +4,9 @@
  * A host rejects a call based on an estimate of its backlog, which can be wrong, so the client retries until the call's
  * timeout. Once a call has failed despite these retries, the overload is real, and retries would only delay the same
  * error. The client then stops retrying after such rejections.
+ *
+ * An overload can make proposals time out before the host rejects any. To tell that from a replica that hangs, this
+ * file also remembers when each shard last answered a proposal.
  */
 
 import { OverloadPeriod } from "../../overload-period.js";
@@ -22,6 +25,7 @@ const REMEMBERED_TIMEOUTS = 2;
  */
 export class OverloadedShards {
   readonly #periods = new Map<ShardId, OverloadPeriod>();
+  readonly #answeredMs = new Map<ShardId, number>();
 
   has(shardId: ShardId, timeoutMs: number, nowMs: number): boolean {
     return this.#periods.get(shardId)?.covers(timeoutMs, nowMs) === true;
@@ -31,5 +35,13 @@ export class OverloadedShards {
     const period = this.#periods.get(shardId) ?? new OverloadPeriod(REMEMBERED_TIMEOUTS);
     this.#periods.set(shardId, period);
     period.noteRejection(timeoutMs, nowMs);
+  }
+
+  onAnswer(shardId: ShardId, nowMs: number): void {
+    this.#answeredMs.set(shardId, nowMs);
+  }
+
+  hasAnsweredSince(shardId: ShardId, sinceMs: number): boolean {
+    return (this.#answeredMs.get(shardId) ?? Number.NEGATIVE_INFINITY) >= sinceMs;
   }
 }

@@ -105,6 +105,30 @@ test("a replica is avoided after a timeout only if it had the time to answer", a
   assert.deepEqual(avoided, [250]);
 });
 
+test("a replica is not avoided after the timeout of a proposal while its shard answers other proposals", async () => {
+  const isAvoidedAfter = async (answerAgeMs: number): Promise<boolean> => {
+    let [nowMs, isAvoided] = [0, false];
+    const hosts = {
+      ...HOSTS,
+      env: { ...REAL_CLIENT_ENV, now: () => nowMs },
+      overloaded: new OverloadedShards(),
+      onTimeout: () => (isAvoided = true),
+    };
+    const propose = (call: () => Promise<void>) =>
+      new RetryingCall(hosts, 1, undefined, { call, again: () => false }).run(1_000);
+    const late = Promise.withResolvers<void>();
+    const lateCall = propose(() => late.promise);
+    nowMs = 1_000 - answerAgeMs;
+    await propose(() => Promise.resolve());
+    nowMs = 1_000;
+    late.reject(new OpError("DL_ERR_TIMEOUT"));
+    await assert.rejects(lateCall, { code: "DL_ERR_TIMEOUT" });
+    return isAvoided;
+  };
+  assert.equal(await isAvoidedAfter(500), false);
+  assert.equal(await isAvoidedAfter(501), true, "the state machine may hang");
+});
+
 test("the full disk of a leader is the error of a call, even if a follower answers last", async () => {
   const hosts = { ...HOSTS, of: () => ["leader", "follower"].map((address) => ({ address }) as HostClient) };
   const call = async ({ address }: HostClient): Promise<void> => {

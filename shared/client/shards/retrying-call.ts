@@ -361,6 +361,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #succeed(answer: T): void {
     const { method } = this.#attempt;
     if (method !== undefined) this.#hosts.quickMethods.onAnswer(method, this.#wasHeld);
+    else this.#hosts.overloaded.onAnswer(this.#shardId, this.#hosts.env.now());
     this.#takeCaller()?.resolve(answer);
   }
 
@@ -412,8 +413,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     this.#isSuspect ||= this.#wasHeld;
     // Under overload, a proposal's timeout does not count against the host. Otherwise the client would send proposals
     // through another host. That would only bypass the leader's queue: they would still end up in the same log.
-    const isQueued =
-      this.#attempt.method === undefined && (this.#wasOverloaded || (isLate && this.#isShardOverloaded()));
+    const isQueued = this.#attempt.method === undefined && (this.#wasOverloaded || (isLate && this.#hasBacklog()));
     if (isLate && !isQueued) this.#hosts.onTimeout(this.#shardId, address);
     if (this.#mayRetry(error)) return true;
     this.#reject(error);
@@ -455,6 +455,15 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
     this.#wasOverloaded = true;
     if (!mayStillSucceed && this.#isShardOverloaded()) this.#overload = error;
+  }
+
+  /**
+   * True if a backlog explains why the attempt has timed out: the shard is overloaded, or it has answered another
+   * proposal in the second half of the attempt. A replica that hangs answers none.
+   */
+  #hasBacklog(): boolean {
+    const { overloaded, env } = this.#hosts;
+    return this.#isShardOverloaded() || overloaded.hasAnsweredSince(this.#shardId, env.now() - this.#attemptMs / 2);
   }
 
   #isShardOverloaded(): boolean {

@@ -36,6 +36,7 @@ const CASES: Readonly<Record<string, (run: LoadRun) => Promise<string>>> = {
     return burst(run, "command", 2_500);
   },
   "C4: a lasting overload of commands is rejected early": (run) => overload(run, "command", 4_000),
+  "C4: so is an overload of proposals with a short timeout": (run) => overload(run, "propose", 1_000),
   "C7: a backlog that drains slowly fails no command": (run) => surge(run, "command"),
   "C8: queries of a hot object cost the other objects of its shard no call": (run) => hotObject(run, "query"),
 };
