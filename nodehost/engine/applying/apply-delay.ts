@@ -32,7 +32,9 @@ export class ApplyDelay {
   #sinceMs: TimeMs = 0;
   #meanMs = 0;
   #bucketMs = 0;
-  #lastLateDelayMs = 0;
+  /** The delay of a recent late entry, and the time until which `peakDelayMs` reports it. */
+  #peakMs = 0;
+  #peakEndMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
    * The time at which the timed entry was applied, if later entries were still waiting then. Timing starts again only
    * at the next commit, so `peakDelayMs` counts the wait of those later entries from this time.
@@ -77,7 +79,12 @@ export class ApplyDelay {
     if (delayMs < APPLY_LATE_AFTER_MS) return;
     this.#bucketMs = Math.min(BUCKET_MS_MAX, this.#levelMs(this.#sinceMs) + Math.min(delayMs, ENTRY_MS_MAX));
     this.lastLateMs = nowMs;
-    this.#lastLateDelayMs = delayMs;
+    // The short delays at the end of a backlog must not replace its peak. Otherwise the voter that finishes the backlog
+    // first would look much faster than the others.
+    const endMs = nowMs + PEAK_MS + delayMs;
+    if (endMs < this.#peakEndMs) return;
+    this.#peakMs = delayMs;
+    this.#peakEndMs = endMs;
   }
 
   /** The recent average delay of entries, or the wait of the entry being timed if that is already longer. */
@@ -88,7 +95,7 @@ export class ApplyDelay {
   /**
    * The delay that this replica reports to other voters, which compare it with their own delays. It is the highest of:
    * - `delayMs`;
-   * - the delay of the last late entry, if that entry is recent (see `PEAK_MS`);
+   * - the delay of a recent late entry (see `PEAK_MS`);
    * - the wait of entries that are not being timed (see `#leftWaitingMs`).
    *
    * An average alone would mislead. Storage that buffers writes alternates between stalls and quick entries, at
@@ -96,9 +103,8 @@ export class ApplyDelay {
    * that just happens to be between two stalls.
    */
   peakDelayMs(nowMs: TimeMs): number {
-    const isRecent = nowMs - this.lastLateMs < PEAK_MS + this.#lastLateDelayMs;
     const untimedMs = nowMs - (this.#leftWaitingMs ?? nowMs);
-    return Math.max(this.delayMs(nowMs), untimedMs, isRecent ? this.#lastLateDelayMs : 0);
+    return Math.max(this.delayMs(nowMs), untimedMs, nowMs < this.#peakEndMs ? this.#peakMs : 0);
   }
 
   isOftenLate(nowMs: TimeMs): boolean {
