@@ -24,24 +24,36 @@ test("light traffic before a burst does not lower the limit for that burst", () 
   assert.equal(window.hasCapacity(call, 300_000, nowMs), false);
 });
 
-/** Returns whether a log that holds 900 ms of work takes a command, after it has made no progress for `stalledMs`. */
-function takesCommand(owner: "host" | "replica", timeoutMs: number, stalledMs: number): boolean {
+/** Returns a window whose log has shown a queue. It processes 1,000 bytes per ms, and now holds `workMs` of work. */
+function queuedWindow(owner: "host" | "replica", workMs: number) {
   const window = new LogAdmissionWindow(owner, { ms: 0 });
   let nowMs = 0;
-  // The latency grows while the throughput stays the same, so the log has a queue.
-  for (const tookMs of [50, 100, 200, 400]) {
+  // The latency grows while the throughput stays the same.
+  for (const tookMs of [1, 2, 4, 8].map((factor) => (factor * workMs) / 18)) {
     window.enter(tookMs, 1_000 * tookMs, nowMs);
     nowMs += tookMs;
     window.leave(tookMs, () => nowMs);
   }
-  window.enter(900, 900_000, nowMs);
-  nowMs += stalledMs;
-  return window.hasCapacity({ timeoutMs, deadlineMs: nowMs + timeoutMs }, 1_000, nowMs);
+  window.enter(workMs, 1_000 * workMs, nowMs);
+  const takes = (timeoutMs: number, { stalledMs = 0, leftMs = timeoutMs } = {}): boolean =>
+    window.hasCapacity({ timeoutMs, deadlineMs: nowMs + stalledMs + leftMs }, 1_000, nowMs + stalledMs);
+  return { window, nowMs, takes };
 }
 
 test("a short timeout counts only in the window of a replica, and only while its log has a queue", () => {
-  assert.equal(takesCommand("replica", 800, 0), false);
-  assert.equal(takesCommand("replica", 1_200, 0), true, "the command is in time");
-  assert.equal(takesCommand("replica", 800, 500), true, "a stall");
-  assert.equal(takesCommand("host", 800, 0), true);
+  assert.equal(queuedWindow("replica", 900).takes(800), false);
+  assert.equal(queuedWindow("replica", 900).takes(1_200), true, "the command is in time");
+  assert.equal(queuedWindow("replica", 900).takes(800, { stalledMs: 500 }), true, "a stall");
+  assert.equal(queuedWindow("replica", 360).takes(300), true, "the timeout counts as 500 ms");
+  assert.equal(queuedWindow("host", 900).takes(800), true);
+});
+
+test("an overloaded replica fills its log with 200 ms of work, even for a caller with little time left", () => {
+  const { window, nowMs, takes } = queuedWindow("replica", 900);
+  assert.equal(takes(2_000, { leftMs: 300 }), false, "this begins the overload");
+  window.forget(900, 900);
+  window.enter(901, 190_000, nowMs);
+  assert.equal(takes(2_000, { leftMs: 300 }), true);
+  window.enter(902, 20_000, nowMs);
+  assert.equal(takes(2_000, { leftMs: 300 }), false);
 });

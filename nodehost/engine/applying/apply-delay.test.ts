@@ -15,7 +15,7 @@ test("quick entries between two stalls do not make a replica look fast to other 
   assert.ok(delay.peakDelayMs(4_000) < 2, "the stall is forgotten");
 });
 
-test("neither do the last entries of a backlog, which are only a little late", () => {
+test("the last entries of a backlog, which are only a little late, do not replace its peak", () => {
   const delay = new ApplyDelay();
   delay.begin(1, 0);
   delay.onApplied(1, () => 8_000);

@@ -106,7 +106,7 @@ test("a replica is avoided after a timeout only if it had the time to answer", a
 });
 
 test("a replica is not avoided after the timeout of a proposal while its shard answers other proposals", async () => {
-  const isAvoidedAfter = async (answerAgeMs: number): Promise<boolean> => {
+  const isAvoidedAfter = async (answerAgeMs: number, from: "leader" | "random" = "leader"): Promise<boolean> => {
     let [nowMs, isAvoided] = [0, false];
     const hosts = {
       ...HOSTS,
@@ -115,7 +115,7 @@ test("a replica is not avoided after the timeout of a proposal while its shard a
       onTimeout: () => (isAvoided = true),
     };
     const propose = (call: () => Promise<void>) =>
-      new RetryingCall(hosts, 1, undefined, { call, again: () => false }).run(1_000);
+      new RetryingCall(hosts, 1, undefined, { call, from, again: () => false }).run(1_000);
     const late = Promise.withResolvers<void>();
     const lateCall = propose(() => late.promise);
     nowMs = 1_000 - answerAgeMs;
@@ -127,6 +127,7 @@ test("a replica is not avoided after the timeout of a proposal while its shard a
   };
   assert.equal(await isAvoidedAfter(500), false);
   assert.equal(await isAvoidedAfter(501), true, "the state machine may hang");
+  assert.equal(await isAvoidedAfter(0, "random"), true, "another replica may have answered a listing");
 });
 
 test("the full disk of a leader is the error of a call, even if a follower answers last", async () => {

@@ -361,7 +361,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #succeed(answer: T): void {
     const { method } = this.#attempt;
     if (method !== undefined) this.#hosts.quickMethods.onAnswer(method, this.#wasHeld);
-    else this.#hosts.overloaded.onAnswer(this.#shardId, this.#hosts.env.now());
+    // Any replica may answer a listing, so its answer says nothing about a replica on which another call times out.
+    else if (this.#from === "leader") this.#hosts.overloaded.onAnswer(this.#shardId, this.#hosts.env.now());
     this.#takeCaller()?.resolve(answer);
   }
 
