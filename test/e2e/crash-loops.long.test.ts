@@ -19,7 +19,6 @@ test("graceful restarts move no replicas; a crash loop and repeated freezes move
   assert.ok(crashing !== undefined && freezing !== undefined);
   const restart = async (host: LocalClusterNode): Promise<void> => {
     await cluster.restartHost(host);
-    loaded.followHosts();
   };
   const repairs = async (): Promise<string[]> => {
     const operations = await cluster.control.operations({ finished: true });

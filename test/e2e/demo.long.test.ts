@@ -81,9 +81,10 @@ test("demo --once --json: killed host and master leader, hanging host, all repai
   const report = new Map<string, unknown>(Object.entries(JSON.parse(lines.at(-1) ?? "")));
   const expected = { hosts: 5, shards: 16, lostWrites: 0, doubleWrites: 0, shardsAtStrength: 16, replicasEqual: true };
   for (const [key, value] of Object.entries(expected)) assert.equal(report.get(key), value, key);
+  assert.equal(report.get("unknownWrites"), 0);
   assert.deepEqual(report.get("killed"), ["host", "master"]);
   const measured = ["detectedMs", "repairedMs", "masterFailoverMs", "maxWriteGapMs", "electionTimeoutMs", "cleanedMs"];
-  for (const key of [...measured, "hangRepairedMs", "hangWriteGapMs", "ackedWrites", "unknownWrites"]) {
+  for (const key of [...measured, "hangRepairedMs", "hangWriteGapMs", "ackedWrites"]) {
     const value = report.get(key);
     assert.ok(typeof value === "number" && value >= 0, `${key} is ${String(value)}\n${demo.stderr}`);
   }

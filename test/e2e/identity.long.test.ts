@@ -75,7 +75,6 @@ test("lost, outdated and copied directories of hosts under masters", async (t) =
   await victim.process.kill();
   for (const copy of copies) await cp(victim.dataDir, copy, { recursive: true });
   await cluster.restartHost(victim);
-  loaded.followHosts();
   await awaitFullReplication(loaded.shardIds, loaded);
   await awaitWrites(load, limit, 30);
   const lost = await replicasOn(loaded, victim);
@@ -97,7 +96,6 @@ test("lost, outdated and copied directories of hosts under masters", async (t) =
     await cp(copies[1], victim.dataDir, { recursive: true });
     await cluster.restartHost(victim);
     await awaitRefused(loaded, victim);
-    loaded.followHosts();
     await awaitReplaced(loaded, lost);
     assert.match(await awaitState(loaded, victim, "refused"), /old copy|empty directory/);
     await awaitEvent(loaded, "host.refused", victim);
@@ -111,7 +109,6 @@ test("lost, outdated and copied directories of hosts under masters", async (t) =
     await rm(wiped.dataDir, { recursive: true });
     await cluster.restartHost(wiped, ["--host-id", hostId]);
     assert.equal(wiped.hostId, hostId);
-    loaded.followHosts();
     await awaitReplaced(loaded, gone);
     await awaitEvent(loaded, "host.wiped", wiped);
     for (const [shardId, replicaId] of await replicasOn(loaded, wiped)) assert.notEqual(replicaId, gone.get(shardId));

@@ -12,7 +12,9 @@ import {
   LocalCluster,
   type LocalClusterNode,
 } from "../../deploy/cli/local/local-cluster.js";
+import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { awaitFullReplication, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
+import { HANG_MS } from "../kit/wait.js";
 
 export interface ClusterPlan {
   readonly limit: Deadline;
@@ -25,6 +27,8 @@ export interface ClusterPlan {
   readonly nats?: string;
   /** Default false, because a leader or replica that moves by itself would race with the test. */
   readonly balances?: boolean;
+  /** Hosts keep their ports across restarts. The clients need that to find them after all hosts were down. */
+  readonly fixedHostPorts?: boolean;
 }
 
 const MASTERS = 3;
@@ -43,6 +47,8 @@ export class LoadedCluster implements Checked {
   readonly voters = VOTERS;
   shardIds: readonly number[] = [];
   readonly #plan: ClusterPlan;
+  #registry: ShardRegistry | undefined;
+  #shards: ShardClient | undefined;
 
   private constructor(cluster: LocalCluster, plan: ClusterPlan) {
     this.cluster = cluster;
@@ -58,25 +64,22 @@ export class LoadedCluster implements Checked {
     mkdirSync(directory);
     const nats = plan.nats === undefined ? {} : { nats: plan.nats };
     const masterFlags = plan.balances === true ? [] : closedBalanceWindow();
-    const cluster = new LocalCluster({ directory, downAfterMs: plan.downAfterMs, program: MAIN, masterFlags, ...nats });
+    const { downAfterMs, fixedHostPorts = false } = plan;
+    const cluster = new LocalCluster({ directory, downAfterMs, fixedHostPorts, program: MAIN, masterFlags, ...nats });
     const loaded = new LoadedCluster(cluster, plan);
     t.after(() => loaded.#close());
     await cluster.startBroker();
     await cluster.startMasters(MASTERS);
     await cluster.startHosts(plan.hosts);
     await loaded.#createShards();
-    loaded.followHosts();
-    loaded.load.start(loaded.shardIds);
+    loaded.#registry = await ShardRegistry.open(loaded.addresses(), {}, { timeoutMs: HANG_MS });
+    loaded.#shards = new ShardClient(loaded.#registry);
+    loaded.load.start(loaded.#shards, loaded.shardIds);
     return loaded;
   }
 
   addresses(): string[] {
     return this.cluster.liveHosts.map((host) => host.apiAddress);
-  }
-
-  /** Call this after hosts have started or stopped. */
-  followHosts(): void {
-    this.load.setHosts(this.addresses());
   }
 
   /** A running host that leads at least one shard. */
@@ -120,8 +123,9 @@ export class LoadedCluster implements Checked {
   }
 
   async #close(): Promise<void> {
+    this.#shards?.close();
+    this.#registry?.close();
     await this.load.stop();
-    this.load.close();
     this.views.close();
     await this.cluster.stop();
   }

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostClient } from "../../shared/client/index.js";
-import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, describeLoad, limitOf } from "../kit/end-to-end.js";
 import { eventually } from "../kit/wait.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -25,7 +25,8 @@ async function compactAll(loaded: LoadedCluster): Promise<void> {
 
 test("shards of kv-disk survive the death of a host, and of all hosts at once", async (t) => {
   const limit = limitOf(t);
-  const loaded = await LoadedCluster.start(t, { limit, hosts: 4, shards: 3, app: "kv-disk", downAfterMs: 4_000 });
+  const plan = { limit, hosts: 4, shards: 3, app: "kv-disk", downAfterMs: 4_000, fixedHostPorts: true };
+  const loaded = await LoadedCluster.start(t, plan);
   const { cluster, views } = loaded;
   await awaitWrites(loaded.load, limit, 50);
   await compactAll(loaded);
@@ -34,16 +35,13 @@ test("shards of kv-disk survive the death of a host, and of all hosts at once", 
   assert.ok(before !== undefined && before.clusterInfo.length > 0);
   assert.ok(before.clusterInfo.every(({ app }) => app === "kv-disk"));
   await victim.process.kill();
-  loaded.followHosts();
   await awaitWrites(loaded.load, limit, 50);
   await awaitFullReplication(loaded.shardIds, loaded);
 
   const hosts = cluster.liveHosts;
   await Promise.all(hosts.map((host) => host.process.kill()));
   for (const host of hosts) await cluster.restartHost(host);
-  loaded.followHosts();
   await awaitWrites(loaded.load, limit, 50);
   await checkAll(loaded);
-  const { acked, unknown, maxGapMs } = loaded.load.totals();
-  t.diagnostic(`${acked} writes acknowledged, ${unknown} unknown, largest gap ${maxGapMs} ms`);
+  t.diagnostic(describeLoad(loaded.load));
 });

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../shared/env/real-env.js";
-import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, describeLoad, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 const DOWN_AFTER_MS = 4_000;
@@ -38,10 +38,8 @@ test("writes, elections and restarts continue without broker and masters; no rep
   await awaitWrites(load, limit, 50);
   const victim = await loaded.leadingHost();
   await victim.process.kill();
-  loaded.followHosts();
   await awaitWrites(load, limit, 50);
   await cluster.restartHost(victim);
-  loaded.followHosts();
   await awaitFullReplication(loaded.shardIds, loaded);
   await awaitWrites(load, limit, 50);
 
@@ -52,6 +50,5 @@ test("writes, elections and restarts continue without broker and masters; no rep
   await loaded.awaitCalm();
   assert.deepEqual(await repairs(), []);
   await checkAll(loaded);
-  const { acked, unknown, maxGapMs } = load.totals();
-  t.diagnostic(`${acked} writes acknowledged, ${unknown} unknown, largest gap ${maxGapMs} ms`);
+  t.diagnostic(describeLoad(load));
 });

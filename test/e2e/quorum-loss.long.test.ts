@@ -94,17 +94,14 @@ test("a shard that lost two of three hosts is recovered manually, and masters re
     // One after the other: the survivor's log must contain the write acknowledged between the two kills, and so
     // everything before it.
     await lost[0].process.kill();
-    loaded.followHosts();
     await awaitWrites(load, limit, 1);
     await lost[1].process.kill();
-    loaded.followHosts();
     await awaitQuorumLost(loaded, shardId);
     assert.equal(await survivor.process.stop(), true);
     const { after } = await byHand(loaded, ["shrink", "--data", survivor.dataDir, "--shard", String(shardId)]);
     assert.equal(after.lineage, 1);
     assert.deepEqual(Object.values(after.voters), [survivor.hostId]);
     await cluster.restartHost(survivor);
-    loaded.followHosts();
     await awaitWrites(load, limit, 20);
     await awaitRepaired(loaded, shardId, 1);
     for (const host of await hostsOf(loaded, shardId)) assert.ok(!lost.includes(host));
@@ -116,7 +113,6 @@ test("a shard that lost two of three hosts is recovered manually, and masters re
       if (runs.length > 0) throw new Error(`${runs.length} run`);
       return true;
     });
-    loaded.followHosts();
     await awaitWrites(load, limit, 20);
     await checkAll(loaded);
   });

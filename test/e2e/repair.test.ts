@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
-import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, describeLoad, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 test("a killed host is replaced", async (t) => {
@@ -19,7 +19,6 @@ test("a killed host is replaced", async (t) => {
   const [before] = await loaded.views.infos([victim.apiAddress]);
   assert.ok(before !== undefined && before.clusterInfo.length > 0);
   await victim.process.kill();
-  loaded.followHosts();
   await awaitWrites(loaded.load, limit, 50);
   await awaitFullReplication(loaded.shardIds, loaded);
   const operations = await loaded.cluster.control.operations({ finished: true });
@@ -34,6 +33,5 @@ test("a killed host is replaced", async (t) => {
   }
   await awaitWrites(loaded.load, limit, 50);
   await checkAll(loaded);
-  const { acked, unknown, maxGapMs } = loaded.load.totals();
-  t.diagnostic(`${acked} writes acknowledged, ${unknown} unknown, largest gap ${maxGapMs} ms`);
+  t.diagnostic(describeLoad(loaded.load));
 });

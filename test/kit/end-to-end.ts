@@ -63,7 +63,8 @@ export async function awaitFullReplication(shardIds: readonly number[], checked:
  */
 export async function checkAll(checked: Checked): Promise<void> {
   const { load, views, limit, voters } = checked;
-  const ledgers = await load.stop();
+  await load.stop();
+  const { ledgers } = load;
   const shardIds = ledgers.map((ledger) => ledger.shardId);
   await awaitFullReplication(shardIds, checked);
   const addressesOf = async (shardId: number): Promise<string[]> => {
@@ -73,7 +74,7 @@ export async function checkAll(checked: Checked): Promise<void> {
   };
   const check = await checkWrites(ledgers, views, { limit, addressesOf });
   assert.deepEqual(check.findings, []);
-  assert.equal(check.lost + check.double + check.unwitnessed, 0);
+  assert.equal(check.lost + check.double, 0);
   const problems: string[] = [];
   const problem = (text: string): void => void problems.push(text);
   const addresses = (): readonly string[] => checked.addresses();
@@ -92,4 +93,9 @@ export async function awaitWrites(load: DemoLoad, limit: Deadline, count: number
   const before = load.ledgers.map((ledger) => ledger.acked);
   const risen = (): boolean => load.ledgers.every((ledger, i) => ledger.acked >= (before[i] ?? 0) + count);
   await limit.until(`${count} more writes of every shard`, risen);
+}
+
+/** Summarizes a load for the test's diagnostics. */
+export function describeLoad({ totals, maxGapMs }: DemoLoad): string {
+  return `${totals.acked} writes acknowledged, ${totals.unknown} unknown, largest gap ${maxGapMs} ms`;
 }

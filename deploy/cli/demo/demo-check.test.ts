@@ -2,13 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkShardWrites, compareHashes, parseAppendedValues, type ShardValuesFromHost } from "./demo-check.js";
+import { keyForDemoValue, type ShardLedger, type WriteOutcome } from "./demo-load.js";
 import { type DemoReport, evaluateDemoReport } from "./demo-report.js";
-import { keyForDemoValue, ShardWriteOutcomes, type WriteOutcome } from "./demo-writer.js";
 
-function ledgerOf(fates: readonly WriteOutcome["kind"][]): ShardWriteOutcomes {
-  const ledger = new ShardWriteOutcomes(1, 0);
-  for (const [i, kind] of fates.entries()) ledger.settle(i + 1, kind === "acked" ? { kind, by: "a" } : { kind }, i);
-  return ledger;
+function ledgerOf(outcomes: WriteOutcome[]): ShardLedger {
+  return { shardId: 1, outcomes, acked: outcomes.filter((outcome) => outcome === "acked").length };
 }
 
 function readOf(address: string, values: readonly number[]): ShardValuesFromHost {
@@ -19,28 +17,24 @@ function readOf(address: string, values: readonly number[]): ShardValuesFromHost
 
 test("every acknowledged write exactly once on every host: no finding", () => {
   const check = checkShardWrites(ledgerOf(["acked", "unknown", "acked", "unknown", "refused"]), [
-    readOf("a", [1, 3, 4]),
-    readOf("b", [1, 3, 4]),
+    readOf("a", [0, 2, 3]),
+    readOf("b", [0, 2, 3]),
   ]);
-  assert.deepEqual(check, { lost: 0, double: 0, unknownApplied: 1, unwitnessed: 0, findings: [] });
+  assert.deepEqual(check, { lost: 0, double: 0, unknownApplied: 1, findings: [] });
 });
 
 test("an acknowledged write missing on one host is lost", () => {
-  const check = checkShardWrites(ledgerOf(["acked", "acked"]), [readOf("a", [1, 2]), readOf("b", [1])]);
+  const check = checkShardWrites(ledgerOf(["acked", "acked"]), [readOf("a", [0, 1]), readOf("b", [0])]);
   assert.equal(check.lost, 1);
-  assert.match(check.findings[0] ?? "", /value 2 acknowledged by a is missing, read through b/);
+  assert.match(check.findings[0] ?? "", /value 1 was acknowledged but is missing, read through b/);
 });
 
 test("a write that is present twice, was refused, was never written, or has another key is damage", () => {
   const ledger = ledgerOf(["acked", "refused"]);
-  assert.equal(checkShardWrites(ledger, [readOf("b", [1, 1])]).double, 1);
-  assert.equal(checkShardWrites(ledger, [readOf("b", [1, 2])]).double, 1);
-  assert.equal(checkShardWrites(ledger, [readOf("b", [1, 99])]).double, 1);
-  assert.equal(checkShardWrites(ledger, [{ address: "b", values: new Map([["k9", [1]]]) }]).double, 1);
-});
-
-test("a write confirmed only by the host that acknowledged it counts as unwitnessed", () => {
-  assert.equal(checkShardWrites(ledgerOf(["acked"]), [readOf("a", [1])]).unwitnessed, 1);
+  assert.equal(checkShardWrites(ledger, [readOf("b", [0, 0])]).double, 1);
+  assert.equal(checkShardWrites(ledger, [readOf("b", [0, 1])]).double, 1);
+  assert.equal(checkShardWrites(ledger, [readOf("b", [0, 99])]).double, 1);
+  assert.equal(checkShardWrites(ledger, [{ address: "b", values: new Map([["k9", [0]]]) }]).double, 1);
 });
 
 test("parses values as `append` writes them", () => {
@@ -49,11 +43,10 @@ test("parses values as `append` writes them", () => {
 });
 
 test("replicas are equal only with one hash at one index; two hashes at one index prove a difference", () => {
-  const of = (...states: string[]) => states.map((stateHash, i) => ({ hostId: `h${i}`, stateHash }));
-  assert.equal(compareHashes(of("5:aa", "5:aa", "5:aa")), "equal");
-  assert.equal(compareHashes(of("5:aa", "4:bb", "5:aa")), "waiting");
-  assert.equal(compareHashes(of("5:aa", "4:bb", "5:cc")), "different");
-  assert.equal(compareHashes(of("5:aa", "")), "waiting");
+  assert.equal(compareHashes(["5:aa", "5:aa", "5:aa"]), "equal");
+  assert.equal(compareHashes(["5:aa", "4:bb", "5:aa"]), "waiting");
+  assert.equal(compareHashes(["5:aa", "4:bb", "5:cc"]), "different");
+  assert.equal(compareHashes(["5:aa", ""]), "waiting");
 });
 
 const GOOD: DemoReport = {

@@ -2,7 +2,7 @@
  * Checks the writes of the demo: compares the recorded outcomes of the writes (the ledgers) with the values that were
  * read through every replica.
  */
-import { keyForDemoValue, type ShardWriteOutcomes } from "./demo-writer.js";
+import { keyForDemoValue, type ShardLedger } from "./demo-load.js";
 
 /**
  * The values of one shard, as read through one host. For each key, `values` lists the appended values in order,
@@ -24,11 +24,6 @@ export interface WriteCheckResult {
   readonly double: number;
   /** Number of writes whose outcome was unknown, but which were applied. */
   readonly unknownApplied: number;
-  /**
-   * Number of acknowledged writes that could be checked only through the host that acknowledged them, because no other
-   * host was read.
-   */
-  readonly unwitnessed: number;
   /** The first findings, one line each. */
   readonly findings: readonly string[];
 }
@@ -36,8 +31,8 @@ export interface WriteCheckResult {
 const FINDINGS_MAX = 10;
 
 /** Compares the recorded outcomes of the demo's writes to one shard with the values that were read back. */
-export function checkShardWrites(ledger: ShardWriteOutcomes, reads: readonly ShardValuesFromHost[]): WriteCheckResult {
-  const { shardId, fates } = ledger;
+export function checkShardWrites(ledger: ShardLedger, reads: readonly ShardValuesFromHost[]): WriteCheckResult {
+  const { shardId, outcomes } = ledger;
   const findings: string[] = [];
   const find = (value: number, what: string): void => {
     if (findings.length < FINDINGS_MAX) findings.push(`shard ${shardId}: value ${value} ${what}`);
@@ -49,37 +44,31 @@ export function checkShardWrites(ledger: ShardWriteOutcomes, reads: readonly Sha
     const seen = new Set<number>();
     for (const [key, list] of values) {
       for (const value of list) {
-        const fate = fates[value];
+        const outcome = outcomes[value];
         const isWrong =
-          seen.has(value) || fate === undefined || fate.kind === "refused" || keyForDemoValue(value) !== key;
+          seen.has(value) || outcome === undefined || outcome === "refused" || keyForDemoValue(value) !== key;
         seen.add(value);
-        if (fate?.kind === "unknown") unknownApplied.add(value);
+        if (outcome === "unknown") unknownApplied.add(value);
         if (!isWrong) continue;
         double.add(value);
-        find(value, `is wrong in ${key} (${fate?.kind ?? "never written"}), read through ${address}`);
+        find(value, `is wrong in ${key} (${outcome ?? "never written"}), read through ${address}`);
       }
     }
-    for (const [value, fate] of fates.entries()) {
-      if (fate?.kind !== "acked" || seen.has(value)) continue;
+    for (const [value, outcome] of outcomes.entries()) {
+      if (outcome !== "acked" || seen.has(value)) continue;
       lost.add(value);
-      find(value, `acknowledged by ${fate.by} is missing, read through ${address}`);
+      find(value, `was acknowledged but is missing, read through ${address}`);
     }
   }
-  let unwitnessed = 0;
-  for (const fate of fates) {
-    if (fate?.kind === "acked" && !reads.some((read) => read.address !== fate.by)) unwitnessed += 1;
-  }
-  return { lost: lost.size, double: double.size, unknownApplied: unknownApplied.size, unwitnessed, findings };
+  return { lost: lost.size, double: double.size, unknownApplied: unknownApplied.size, findings };
 }
 
 export function sumWriteCheckResults(checks: readonly WriteCheckResult[]): WriteCheckResult {
-  const sum = (key: "lost" | "double" | "unknownApplied" | "unwitnessed"): number =>
-    checks.reduce((n, check) => n + check[key], 0);
+  const sum = (key: "lost" | "double" | "unknownApplied"): number => checks.reduce((n, check) => n + check[key], 0);
   return {
     lost: sum("lost"),
     double: sum("double"),
     unknownApplied: sum("unknownApplied"),
-    unwitnessed: sum("unwitnessed"),
     findings: checks.flatMap((check) => check.findings).slice(0, FINDINGS_MAX),
   };
 }
@@ -92,26 +81,14 @@ export function parseAppendedValues(text: string): number[] {
     .map(Number);
 }
 
-/** State hash of one replica, as reported by its host. */
-export interface ReplicaHash {
-  readonly hostId: string;
-  /** Has the format "index:hash". */
-  readonly stateHash: string;
-}
-
 /**
- * Compares the state hashes of a shard's replicas. The result is "waiting" while the replicas are not at the same
- * index. "different" is final: replicas that differ at one index stay different.
+ * Compares the state hashes of a shard's replicas, which have the format "index:hash". The result is "waiting" while the
+ * replicas are not at the same index. "different" is final: replicas that differ at one index stay different.
  */
-export function compareHashes(replicas: readonly ReplicaHash[]): "equal" | "different" | "waiting" {
-  const byIndex = new Map<string, Set<string>>();
-  for (const { stateHash } of replicas) {
-    const [index = "", hash = ""] = stateHash.split(":");
-    if (index === "" || hash === "") return "waiting";
-    const hashes = byIndex.get(index) ?? new Set<string>();
-    hashes.add(hash);
-    byIndex.set(index, hashes);
-  }
-  for (const hashes of byIndex.values()) if (hashes.size > 1) return "different";
-  return byIndex.size === 1 ? "equal" : "waiting";
+export function compareHashes(stateHashes: readonly string[]): "equal" | "different" | "waiting" {
+  if (stateHashes.includes("")) return "waiting";
+  const distinct = new Set(stateHashes);
+  const indexes = new Set(stateHashes.map((stateHash) => stateHash.split(":")[0]));
+  if (distinct.size > indexes.size) return "different";
+  return indexes.size === 1 ? "equal" : "waiting";
 }

@@ -1,18 +1,19 @@
-/** Writes to all shards concurrently, over real connections. */
-
-import { encodeKvCommand, encodeKvText, KvStatus } from "../../../nodehost/apps/index.js";
-import { HostClient } from "../../../shared/client/index.js";
-import { sleep } from "../../../shared/env/real-env.js";
-import { OpError } from "../../../shared/errors.js";
-import { DemoLeaders } from "./demo-leaders.js";
-import { type DemoWrite, type ShardWriteOutcomes, ShardWriter, type ShardWriterDependencies } from "./demo-writer.js";
-
 /**
- * Timeout of a write. The timeout is long, so that a slow answer still counts. It does not affect the measured gaps
- * between writes: a writer starts another write without waiting for the timeout, as long as fewer than `IN_FLIGHT_MAX`
- * writes are in flight (see `HEDGE_MS` in demo-writer.ts).
+ * The clients of the demo: they write unique values to each shard with `KvClient`, and record the outcome of each write.
+ *
+ * Values are appended to a few keys, so that every write stays visible and duplicates can be detected. Each shard has
+ * one write in flight, which the client retries through failovers. So the largest gap between acknowledgements is the
+ * longest pause that an application would have seen.
  */
-const WRITE_TIMEOUT_MS = 3_000;
+import { KvClient, type KvShards } from "../../../nodehost/apps/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
+import { isOpError } from "../../../shared/errors.js";
+
+/** All keys of the demo begin with this prefix. */
+export const KEY_PREFIX = "k";
+const KEYS_PER_SHARD = 64;
+/** Timeout of a write. It is far longer than a failover, so that the outcome is known even on a busy machine. */
+const WRITE_TIMEOUT_MS = 30_000;
 /**
  * Minimum interval between the writes of a shard. With many shards the interval is longer (`PACE_MS_PER_SHARD` for each
  * shard), so that the total write load leaves the hosts enough CPU time for repairs.
@@ -25,109 +26,82 @@ const PACE_MS_PER_SHARD = 4;
  */
 const PACE_MAX_MS = 200;
 
-/** Counts of the demo's writes by outcome, summed over all shards. */
-export interface LoadTotals {
-  readonly acked: number;
-  readonly unknown: number;
-  readonly refusals: number;
-  /** The longest time without an acknowledged write, over all shards. */
-  readonly maxGapMs: number;
-  /** The shard that had the gap `maxGapMs`. */
-  readonly maxGapShardId: number;
-  /** The time at which the gap `maxGapMs` ended (from `performance.now`). */
-  readonly maxGapEndedMs: number;
+/** How a write of the demo has ended. A refused write has certainly not been applied. */
+export type WriteOutcome = "acked" | "refused" | "unknown";
+
+/** The writes to one shard. */
+export interface ShardLedger {
+  readonly shardId: number;
+  /** The outcome of each write, indexed by its value. */
+  readonly outcomes: WriteOutcome[];
+  acked: number;
 }
 
-/** The demo's write load: one `ShardWriter` for each shard, and the connections that the writers use. */
-export class DemoLoad implements ShardWriterDependencies {
-  readonly #leaders = new DemoLeaders();
-  readonly #clients = new Map<string, HostClient>();
-  readonly #writers: ShardWriter[] = [];
-  #timer: NodeJS.Timeout | undefined;
-  #isChecked = true;
+/** Returns the key to which the demo appends this value. */
+export function keyForDemoValue(value: number): string {
+  return `${KEY_PREFIX}${value % KEYS_PER_SHARD}`;
+}
 
-  /** Sets the hosts to write through. Must be called again when a host's address changes. */
-  setHosts(addresses: readonly string[]): void {
-    this.#leaders.setHosts(addresses);
-  }
+/** The demo's write load: one writer for each shard. */
+export class DemoLoad {
+  readonly ledgers: ShardLedger[] = [];
+  /** The numbers of writes by outcome, over all shards. */
+  readonly totals: Record<WriteOutcome, number> = { acked: 0, refused: 0, unknown: 0 };
+  /** The longest time for which a shard acknowledged no write. */
+  maxGapMs = 0;
+  /** The time at which the gap `maxGapMs` ended (from `performance.now`). */
+  maxGapEndedMs = 0;
+  #writers: Promise<void>[] = [];
+  #isRunning = false;
 
   /**
-   * Starts a writer for each shard. With `isChecked` false, writes replace values instead of appending to them, so that
-   * the state does not grow.
+   * Starts a writer for each shard. With `isChecked` false, writes replace values instead of appending to them, and
+   * their outcomes are only counted, so that neither the state nor the ledgers grow.
    */
-  start(shardIds: readonly number[], { isChecked = true } = {}): void {
-    this.#isChecked = isChecked;
-    for (const shardId of shardIds) this.#writers.push(new ShardWriter(shardId, this, isChecked));
-    const nudge = (): void => {
-      for (const writer of this.#writers) writer.nudge();
-    };
-    nudge();
-    this.#timer = setInterval(nudge, Math.min(PACE_MAX_MS, Math.max(PACE_MS, PACE_MS_PER_SHARD * shardIds.length)));
+  start(shards: KvShards, shardIds: readonly number[], { isChecked = true } = {}): void {
+    const paceMs = Math.min(PACE_MAX_MS, Math.max(PACE_MS, PACE_MS_PER_SHARD * shardIds.length));
+    this.#isRunning = true;
+    this.#writers = shardIds.map((shardId) => this.#write(shards, shardId, paceMs, isChecked));
   }
 
-  /** Stops all writers. Resolves when the outcome of every write is settled. */
-  async stop(): Promise<readonly ShardWriteOutcomes[]> {
-    clearInterval(this.#timer);
-    await Promise.all(this.#writers.map((writer) => writer.stop()));
-    return this.ledgers;
+  /** Starts no more writes. Resolves when the writes in flight have ended, which closing their client hastens. */
+  async stop(): Promise<void> {
+    this.#isRunning = false;
+    await Promise.all(this.#writers);
   }
 
-  get ledgers(): readonly ShardWriteOutcomes[] {
-    return this.#writers.map((writer) => writer.ledger);
-  }
-
-  totals(): LoadTotals {
-    const ledgers = this.ledgers;
-    const sum = (key: "acked" | "unknown" | "refusals"): number => ledgers.reduce((n, ledger) => n + ledger[key], 0);
-    const widest = ledgers.reduce<ShardWriteOutcomes | undefined>(
-      (best, ledger) => (best === undefined || ledger.maxGapMs > best.maxGapMs ? ledger : best),
-      undefined,
-    );
-    return {
-      acked: sum("acked"),
-      unknown: sum("unknown"),
-      refusals: sum("refusals"),
-      maxGapMs: Math.round(widest?.maxGapMs ?? 0),
-      maxGapShardId: widest?.shardId ?? 0,
-      maxGapEndedMs: widest?.maxGapEndedMs ?? 0,
-    };
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
-    for (const writer of this.#writers) void writer.stop();
-    this.#leaders.close();
-    for (const client of this.#clients.values()) client.close();
-    this.#clients.clear();
-  }
-
-  // Implementation of ShardWriterDependencies.
-
-  route(shardId: number): readonly string[] {
-    return this.#leaders.route(shardId);
-  }
-
-  async append(address: string, shardId: number, { key, value }: DemoWrite): Promise<void> {
-    const op = this.#isChecked ? "append" : "put";
-    const command = encodeKvCommand({ op, key: encodeKvText(key), value: encodeKvText(`${value},`) });
-    const answer = await this.#client(address).propose(shardId, command, { timeoutMs: WRITE_TIMEOUT_MS });
-    if (answer.value !== KvStatus.Ok) throw new OpError("DL_ERR_REJECTED", `kv status ${answer.value}`);
-  }
-
-  now(): number {
-    return performance.now();
-  }
-
-  pause(ms: number): Promise<void> {
-    return sleep(ms);
-  }
-
-  #client(address: string): HostClient {
-    let client = this.#clients.get(address);
-    if (client === undefined) {
-      client = new HostClient(address);
-      this.#clients.set(address, client);
+  async #write(shards: KvShards, shardId: number, paceMs: number, isChecked: boolean): Promise<void> {
+    const kv = new KvClient(shards, shardId);
+    const ledger: ShardLedger = { shardId, outcomes: [], acked: 0 };
+    this.ledgers.push(ledger);
+    let lastAckMs = performance.now();
+    for (let value = 0; this.#isRunning; value++) {
+      const pace = sleep(paceMs);
+      const write = kv[isChecked ? "append" : "put"](keyForDemoValue(value), `${value},`, {
+        timeoutMs: WRITE_TIMEOUT_MS,
+      });
+      const outcome = await outcomeOf(write);
+      this.totals[outcome] += 1;
+      if (isChecked) ledger.outcomes.push(outcome);
+      const nowMs = performance.now();
+      if (nowMs - lastAckMs > this.maxGapMs) {
+        this.maxGapMs = Math.round(nowMs - lastAckMs);
+        this.maxGapEndedMs = nowMs;
+      }
+      if (outcome === "acked") {
+        ledger.acked += 1;
+        lastAckMs = nowMs;
+      }
+      await pace;
     }
-    return client;
+  }
+}
+
+async function outcomeOf(write: Promise<unknown>): Promise<WriteOutcome> {
+  try {
+    await write;
+    return "acked";
+  } catch (error) {
+    return isOpError(error) && error.outcome === "rejected" ? "refused" : "unknown";
   }
 }

@@ -1,8 +1,7 @@
-/** Tests the text of the live status, and the order in which writers try hosts. */
+/** Tests the text of the live status. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseReadyLine } from "../local/drumline-process.js";
-import { listAddressesLeaderFirst } from "./demo-leaders.js";
 import {
   createStylePainter,
   type DemoStatus,
@@ -61,18 +60,6 @@ test("on a small terminal the status leaves space for the verdict, and fits the 
 
 test("numbers are grouped by thousands", () => {
   assert.deepEqual([0, 999, 1_000, 1_234_567].map(withThousandsSeparators), ["0", "999", "1,000", "1,234,567"]);
-});
-
-test("the host of the leader with the newest term comes first", () => {
-  const rows = new Map([
-    ["old", { replicaId: 1, leaderId: 1, term: 3 }],
-    ["follower", { replicaId: 2, leaderId: 3, term: 4 }],
-    ["leader", { replicaId: 3, leaderId: 3, term: 4 }],
-    ["lost", { replicaId: 4, leaderId: 0, term: 5 }],
-  ]);
-  assert.equal(listAddressesLeaderFirst(rows)[0], "leader");
-  assert.deepEqual(listAddressesLeaderFirst(rows).sort(), ["follower", "leader", "lost", "old"]);
-  assert.deepEqual(listAddressesLeaderFirst(new Map()), []);
 });
 
 test("only a complete ready line counts as one", () => {

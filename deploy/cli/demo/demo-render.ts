@@ -102,7 +102,7 @@ export function renderTotals(status: DemoStatus): string {
 
 /** 1234567 → "1,234,567". */
 export function withThousandsSeparators(value: number): string {
-  return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ",");
+  return Math.round(value).toLocaleString("en-US");
 }
 
 /** Formats milliseconds as seconds, for example "1.5 s". */

@@ -5,6 +5,7 @@
  * step is shown as failed, and its duration is -1.
  */
 
+import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import { ClusterFailure, type Deadline } from "../local/deadline.js";
 import type { LocalCluster, LocalClusterNode } from "../local/local-cluster.js";
@@ -66,6 +67,8 @@ export class DemoScenario {
   readonly #load = new DemoLoad();
   readonly #views = new HostInfoFetcher();
   readonly #feed: DemoStatusPoller;
+  #registry: ShardRegistry | undefined;
+  #shards: ShardClient | undefined;
   #shardIds: readonly number[] = [];
   /** Start times of the demo's phases. They tell in which phase the longest gap between acknowledged writes ended. */
   readonly #marks: { readonly name: string; readonly atMs: number }[] = [];
@@ -75,7 +78,7 @@ export class DemoScenario {
     this.#options = options;
     this.#view = view;
     this.#limit = limit;
-    this.#feed = new DemoStatusPoller({ cluster, load: this.#load, show: (status) => view.status(status) });
+    this.#feed = new DemoStatusPoller(cluster, this.#load, (status) => view.status(status));
   }
 
   async run(): Promise<DemoReport> {
@@ -87,10 +90,10 @@ export class DemoScenario {
     const repairedMs = await this.#awaitRepair(kill);
     const operationsContinued = await this.#awaitOperations(failover);
     const cleanedMs = await this.#bringBack(kill, failover);
-    const { maxGapMs, maxGapEndedMs } = this.#load.totals();
+    const { maxGapMs, maxGapEndedMs } = this.#load;
     const hangRepairedMs = await this.#hangHost();
     const proof = await this.#verify();
-    const { acked, unknown, maxGapMs: hangWriteGapMs } = this.#load.totals();
+    const { acked, unknown } = this.#load.totals;
     const { hosts, shards, voters, downAfterMs } = this.#options;
     return {
       hosts,
@@ -104,7 +107,7 @@ export class DemoScenario {
       operationsContinued,
       cleanedMs,
       hangRepairedMs,
-      hangWriteGapMs,
+      hangWriteGapMs: this.#load.maxGapMs,
       maxWriteGapMs: maxGapMs,
       maxWriteGapDuring: this.#marks.findLast((mark) => mark.atMs <= maxGapEndedMs)?.name ?? "",
       electionTimeoutMs: ELECTION_TIMEOUT_MS,
@@ -118,13 +121,14 @@ export class DemoScenario {
 
   /** Lets clients write again after the check, so that a user can see what killing a process does to them. */
   resumeWrites(): void {
-    this.#load.setHosts(this.#hostAddresses());
-    this.#load.start(this.#shardIds, { isChecked: false });
+    if (this.#shards !== undefined) this.#load.start(this.#shards, this.#shardIds, { isChecked: false });
   }
 
   close(): void {
     this.#feed.stop();
-    this.#load.close();
+    void this.#load.stop();
+    this.#shards?.close();
+    this.#registry?.close();
     this.#views.close();
   }
 
@@ -137,7 +141,6 @@ export class DemoScenario {
     this.#view.note(`watch it in a browser: ${this.#cluster.dashboard}`);
     await this.#cluster.startHosts(hosts);
     this.#view.done(`a broker, ${MASTERS} masters and ${hosts} NodeHosts run, each its own process`);
-    this.#load.setHosts(this.#hostAddresses());
     this.#feed.start();
   }
 
@@ -173,11 +176,13 @@ export class DemoScenario {
 
   async #startWriters(): Promise<void> {
     this.#view.phase("clients begin to write to every shard");
+    this.#registry = await ShardRegistry.open(this.#hostAddresses());
+    this.#shards = new ShardClient(this.#registry);
     this.#mark("start");
-    this.#load.start(this.#shardIds);
+    this.#load.start(this.#shards, this.#shardIds);
     const warm = (): boolean => this.#load.ledgers.every((ledger) => ledger.acked >= WARM_WRITES_PER_SHARD);
     await this.#limit.until("every shard acknowledges writes", warm, { limitMs: START_LIMIT_MS });
-    this.#view.done("clients write to every shard, at least one write in flight per shard");
+    this.#view.done("clients write to every shard, with the KvClient that applications use");
   }
 
   async #busiestHost(): Promise<{ readonly victim: LocalClusterNode; readonly leaders: number }> {
@@ -193,7 +198,6 @@ export class DemoScenario {
     this.#view.phase(`SIGKILL ${victim.name}, which leads ${leaders} shards`);
     const atMs = this.#mark("host kill");
     await victim.process.kill();
-    this.#load.setHosts(this.#hostAddresses());
     this.#view.phase(`waiting until the master sees ${victim.name} Down`);
     const isDown = async (): Promise<boolean> =>
       (await this.#cluster.control.hosts()).some((row) => row.hostId === victim.hostId && row.state === "down");
@@ -262,7 +266,6 @@ export class DemoScenario {
     this.#view.phase(`restarting ${victim.name} and ${killed.name} on their old data`);
     const sinceMs = this.#mark("return");
     await Promise.all([this.#cluster.restartHost(victim), this.#cluster.restartMaster(killed)]);
-    this.#load.setHosts(this.#hostAddresses());
     this.#view.phase(`waiting until the old replicas of ${victim.name} are stopped and their data removed`);
     let left: readonly number[] = [];
     const isClean = async (): Promise<boolean> => {
@@ -284,7 +287,7 @@ export class DemoScenario {
     this.#view.phase(
       `the state machines of ${victim.name} hang; it leads ${leaders} shards, and its process is still running`,
     );
-    for (const ledger of this.#load.ledgers) ledger.forgetGaps();
+    this.#load.maxGapMs = 0;
     const sinceMs = performance.now();
     victim.process.signal("SIGUSR2");
     const isNamed = async (): Promise<boolean> =>
@@ -304,23 +307,20 @@ export class DemoScenario {
     this.#view.phase(`restarting ${victim.name}, which clears the hang`);
     await victim.process.stop();
     await this.#cluster.restartHost(victim);
-    this.#load.setHosts(this.#hostAddresses());
     return took;
   }
 
   async #verify(): Promise<Proof> {
     const { voters } = this.#options;
     this.#view.phase("clients keep writing to the repaired shards");
-    const enough = async (): Promise<boolean> => this.#load.totals().acked >= WRITES_MIN;
+    const enough = async (): Promise<boolean> => this.#load.totals.acked >= WRITES_MIN;
     await this.#soft(`${WRITES_MIN} writes are acknowledged`, enough, { sinceMs: 0, limitMs: 30_000 });
     this.#view.phase("stopping the clients");
-    const ledgers = await this.#load.stop();
+    await this.#load.stop();
     this.#view.phase("reading every value through every replica, linearizably");
     const where = { limit: this.#limit, addressesOf: (shardId: number) => this.#replicaAddresses(shardId) };
-    const check = await checkWrites(ledgers, this.#views, where);
+    const check = await checkWrites(this.#load.ledgers, this.#views, where);
     for (const finding of check.findings) this.#view.problem(finding);
-    if (check.unwitnessed > 0)
-      throw new ClusterFailure(`${check.unwitnessed} writes were not read through another host`);
     this.#view.phase("comparing state hashes of all replicas at one index");
     const equal = await waitAndCompareReplicaHashes(this.#shardIds, this.#views, {
       voters,

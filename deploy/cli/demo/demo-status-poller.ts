@@ -5,18 +5,13 @@ import type { LocalCluster } from "../local/local-cluster.js";
 import type { DemoLoad } from "./demo-load.js";
 import type { DemoHostStatus, DemoShardStatus, DemoStatus } from "./demo-render.js";
 
-/** The options of `DemoStatusPoller`, which collects the demo's live status. */
-export interface DemoStatusPollerOptions {
-  readonly cluster: LocalCluster;
-  readonly load: DemoLoad;
-  show(status: DemoStatus): void;
-}
-
 const EVERY_MS = 500;
 
 /** Polls the masters and the write load, and passes each status to `show`. */
 export class DemoStatusPoller {
-  readonly #options: DemoStatusPollerOptions;
+  readonly #cluster: LocalCluster;
+  readonly #load: DemoLoad;
+  readonly #show: (status: DemoStatus) => void;
   #timer: NodeJS.Timeout | undefined;
   #asking = false;
   #hosts: readonly ManagedHost[] = [];
@@ -25,8 +20,10 @@ export class DemoStatusPoller {
   #lastAcked = 0;
   #lastMs = 0;
 
-  constructor(options: DemoStatusPollerOptions) {
-    this.#options = options;
+  constructor(cluster: LocalCluster, load: DemoLoad, show: (status: DemoStatus) => void) {
+    this.#cluster = cluster;
+    this.#load = load;
+    this.#show = show;
   }
 
   start(): void {
@@ -36,7 +33,6 @@ export class DemoStatusPoller {
 
   stop(): void {
     clearInterval(this.#timer);
-    this.#timer = undefined;
   }
 
   #tick(): void {
@@ -48,23 +44,24 @@ export class DemoStatusPoller {
           this.#asking = false;
         });
     }
-    this.#options.show(this.#snapshot());
+    this.#show(this.#snapshot());
   }
 
   async #ask(): Promise<void> {
-    const { control } = this.#options.cluster;
+    const { control } = this.#cluster;
     this.#hosts = await control.hosts();
     this.#shards = await control.shards();
     this.#operationsOpen = (await control.operations()).length;
   }
 
   #snapshot(): DemoStatus {
-    const { acked, unknown, maxGapMs } = this.#options.load.totals();
+    const { acked, unknown } = this.#load.totals;
+    const { maxGapMs } = this.#load;
     const nowMs = performance.now();
     const writesPerSecond = ((acked - this.#lastAcked) / Math.max(1, nowMs - this.#lastMs)) * 1000;
     this.#lastAcked = acked;
     this.#lastMs = nowMs;
-    const hosts = this.#options.cluster.hosts.map((member): DemoHostStatus => {
+    const hosts = this.#cluster.hosts.map((member): DemoHostStatus => {
       const row = this.#hosts.find((one) => one.hostId === member.hostId);
       const seen = row?.state ?? "starting";
       const state = !member.process.running && seen === "up" ? "killed" : seen;
@@ -78,7 +75,7 @@ export class DemoStatusPoller {
 
   #shardLine(row: ManagedShard): DemoShardStatus {
     const members = row.replicas.map((replica) => {
-      const member = this.#options.cluster.host(replica.hostId);
+      const member = this.#cluster.host(replica.hostId);
       const host = member?.name.replace("host-", "") ?? "?";
       const is = replica.isLeader ? "leader" : replica.running ? "running" : "missing";
       return { host, is } as const;

@@ -1,15 +1,15 @@
 /** Tests when a shard counts as complete, with every possible defect in the hosts' reports, and how it is read. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
-import { encodeKvAnswer } from "../../../nodehost/apps/kv/kv-codec.js";
+import { encodeKvText } from "../../../nodehost/apps/index.js";
+import { encodeKvAnswer, encodeKvPage } from "../../../nodehost/apps/kv/kv-codec.js";
 import { OpError } from "../../../shared/errors.js";
 import type { NodeHostInfo } from "../../../shared/types/host-report.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import { Deadline } from "../local/deadline.js";
+import { keyForDemoValue, type ShardLedger } from "./demo-load.js";
 import { checkWrites, type HostInfoFetcher, votersIfFullyReplicated } from "./demo-verify.js";
-import { keyForDemoValue, ShardWriteOutcomes } from "./demo-writer.js";
 
 interface World {
   readonly voters?: readonly number[];
@@ -69,27 +69,32 @@ test("a replica with the right id on another host is not the member", () => {
   assert.match(String(votersIfFullyReplicated(1, 3, [a, b, { ...c, hostId: "elsewhere" }])), /voter 3 does not run/);
 });
 
+const LEDGER: ShardLedger = { shardId: 1, outcomes: ["acked", "acked"], acked: 2 };
+
 test("the check of writes follows a replica that is moved while it reads", async () => {
-  const ledger = new ShardWriteOutcomes(1, 0);
-  ledger.settle(1, { kind: "acked", by: "api1" }, 1);
-  ledger.settle(2, { kind: "acked", by: "api1" }, 2);
   let places = ["api1", "api2"];
   const client = (address: string) => ({
     address,
-    async read(_shardId: number, query: Uint8Array) {
+    propose: () => assert.fail("the check does not write"),
+    async read() {
       if (address === "api2") {
         places = ["api1", "api3"];
         throw new OpError("DL_ERR_SHARD_NOT_FOUND", "shard 1");
       }
-      const isFirst = Buffer.from(query).equals(encodeKvQuery({ op: "get", key: encodeKvText(keyForDemoValue(1)) }));
-      return isFirst ? encodeKvAnswer({ found: true, bytes: encodeKvText("1,") }) : undefined;
+      const pairs = [{ key: encodeKvText(keyForDemoValue(0)), value: encodeKvText("0,") }];
+      return encodeKvAnswer({ found: true, bytes: encodeKvPage({ pairs, more: false }) });
     },
   });
   const limit = new Deadline(5_000, new AbortController().signal);
-  const check = await checkWrites([ledger], { client } as unknown as HostInfoFetcher, {
+  const check = await checkWrites([LEDGER], { client } as unknown as HostInfoFetcher, {
     limit,
     addressesOf: () => places,
   });
-  assert.deepEqual([check.lost, check.unwitnessed], [1, 0]);
-  assert.match(check.findings.join("\n"), /value 2 .* through api1\n.*value 2 .* through api3$/);
+  assert.equal(check.lost, 1);
+  assert.match(check.findings.join("\n"), /value 1 .* through api1\n.*value 1 .* through api3$/);
+});
+
+test("the check of writes fails if it can read through only one host", async () => {
+  const where = { limit: new Deadline(5_000, new AbortController().signal), addressesOf: () => ["api1"] };
+  await assert.rejects(checkWrites([LEDGER], {} as HostInfoFetcher, where), /cannot be read through two hosts/);
 });

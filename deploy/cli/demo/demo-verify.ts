@@ -3,7 +3,7 @@
  * and state hashes.
  */
 
-import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
+import { KvClient } from "../../../nodehost/apps/index.js";
 import { HostClient } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import type { NodeHostInfo } from "../../../shared/types/host-report.js";
@@ -18,10 +18,9 @@ import {
   sumWriteCheckResults,
   type WriteCheckResult,
 } from "./demo-check.js";
-import { KEYS_PER_SHARD, type ShardWriteOutcomes } from "./demo-writer.js";
+import { KEY_PREFIX, type ShardLedger } from "./demo-load.js";
 
 const READ_TIMEOUT_MS = 5_000;
-const READS_AT_ONCE = 16;
 const READ_LIMIT_MS = 60_000;
 
 /** Fetches the state of hosts directly from their APIs, and caches a client for each host. */
@@ -90,7 +89,7 @@ export function votersIfFullyReplicated(
 
 /** Checks every write of every shard, through every host with a replica. */
 export async function checkWrites(
-  ledgers: readonly ShardWriteOutcomes[],
+  ledgers: readonly ShardLedger[],
   views: HostInfoFetcher,
   where: ReplicaLocator,
 ): Promise<WriteCheckResult> {
@@ -100,6 +99,8 @@ export async function checkWrites(
     // The masters may move a replica at any time, so each attempt looks up the replicas again.
     const read = async (): Promise<ShardValuesFromHost[]> => {
       const addresses = await where.addressesOf(shardId);
+      // The host that has acknowledged a write must not be its only witness.
+      if (addresses.length < 2) throw new ClusterFailure(`shard ${shardId} cannot be read through two hosts`);
       return await Promise.all(addresses.map((address) => readShard(views.client(address), shardId)));
     };
     const what = `linearizable reads of shard ${shardId} through each replica`;
@@ -118,21 +119,10 @@ export interface ReplicaLocator {
 /** Reads all keys of one shard linearizably, through one host. */
 async function readShard(host: HostClient, shardId: number): Promise<ShardValuesFromHost> {
   const values = new Map<string, readonly number[]>();
-  const keys = Array.from({ length: KEYS_PER_SHARD }, (_, i) => `k${i}`);
-  const next = keys.values();
-  const worker = async (): Promise<void> => {
-    for (const key of next) values.set(key, await readKey(host, shardId, key));
-  };
-  await Promise.all(Array.from({ length: READS_AT_ONCE }, worker));
+  const entries = new KvClient(host, shardId).entries({ prefix: KEY_PREFIX, timeoutMs: READ_TIMEOUT_MS });
+  const text = new TextDecoder();
+  for await (const { key, value } of entries) values.set(text.decode(key), parseAppendedValues(text.decode(value)));
   return { address: host.address, values };
-}
-
-async function readKey(host: HostClient, shardId: number, key: string): Promise<number[]> {
-  const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
-  const answer = await host.read(shardId, query, { timeoutMs: READ_TIMEOUT_MS });
-  if (answer === undefined) return [];
-  const { found, bytes } = decodeKvAnswer(answer);
-  return found ? parseAppendedValues(Buffer.from(bytes).toString("utf8")) : [];
 }
 
 /**
@@ -175,5 +165,5 @@ export interface ReplicaComparisonOptions {
 function hashState(shardId: number, voters: number, infos: readonly NodeHostInfo[]): "equal" | "different" | "waiting" {
   const placed = votersIfFullyReplicated(shardId, voters, infos);
   if (typeof placed === "string") return "waiting";
-  return compareHashes(placed.map(({ hostId, replica }) => ({ hostId, stateHash: replica.stateHash })));
+  return compareHashes(placed.map(({ replica }) => replica.stateHash));
 }

@@ -14,34 +14,11 @@ import {
 } from "./demo-render.js";
 import type { DemoReport, DemoVerdict } from "./demo-report.js";
 
-/** Prints the steps, the live status and the final report of `drumline demo`. */
-export interface DemoView {
-  /** Ends the current phase as done and starts the next one. */
-  phase(text: string): void;
-  /** Ends the current phase as done, optionally with a more detailed text. */
-  done(text?: string): void;
-  /** Ends the current phase as failed. */
-  failed(text?: string): void;
-  note(text: string): void;
-  problem(text: string): void;
-  status(status: DemoStatus): void;
-  report(report: DemoReport, verdict: DemoVerdict): void;
-  stayUp(hints: readonly string[]): void;
-  end(): void;
-}
-
-interface ViewOptions {
-  readonly json: boolean;
-}
-
 /** Interval at which the totals are printed if there is no live table: without a terminal, or with `TERM=dumb`. */
 const PLAIN_STATUS_MS = 5_000;
 
-export function createDemoView({ json }: ViewOptions): DemoView {
-  return new TextView(json ? process.stderr : process.stdout, json);
-}
-
-class TextView implements DemoView {
+/** Prints the steps, the live status and the final report of `drumline demo`. */
+export class DemoView {
   readonly #out: NodeJS.WriteStream;
   readonly #json: boolean;
   readonly #live: boolean;
@@ -53,23 +30,26 @@ class TextView implements DemoView {
   /** Number of lines at the bottom that the next redraw replaces. */
   #liveLines = 0;
 
-  constructor(out: NodeJS.WriteStream, json: boolean) {
-    this.#out = out;
+  constructor(json: boolean) {
+    this.#out = json ? process.stderr : process.stdout;
     this.#json = json;
-    this.#live = out.isTTY === true && process.env["TERM"] !== "dumb";
+    this.#live = this.#out.isTTY === true && process.env["TERM"] !== "dumb";
     this.#paint = createStylePainter(this.#live && process.env["NO_COLOR"] === undefined);
   }
 
+  /** Ends the current phase as done and starts the next one. */
   phase(text: string): void {
     this.done();
     this.#open = { text, startMs: performance.now() };
     if (this.#live) this.#redraw();
   }
 
+  /** Ends the current phase as done, optionally with a more detailed text. */
   done(text?: string): void {
     this.#close(text, false);
   }
 
+  /** Ends the current phase as failed. */
   failed(text?: string): void {
     this.#close(text, true);
   }

@@ -15,7 +15,7 @@ import { ClusterFailure, Deadline } from "../local/deadline.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { evaluateDemoReport } from "./demo-report.js";
 import { DemoScenario, type DemoScenarioOptions } from "./demo-scenario.js";
-import { createDemoView, type DemoView } from "./demo-view.js";
+import { DemoView } from "./demo-view.js";
 
 export interface DemoOptions extends DemoScenarioOptions {
   /** If true, the demo exits after it has checked the writes. If false, the deployment keeps running. */
@@ -40,20 +40,15 @@ const DOWN_AFTER_DEMO_MAX_MS = 30_000;
 /** Resolves to the exit code. Rejects with DL_ERR_INVALID_ARGUMENT for invalid numbers. */
 export async function runDemo(options: DemoOptions): Promise<number> {
   check(options);
-  const view = createDemoView(options);
+  const view = new DemoView(options.json);
   const { downAfterMs, keep } = options;
   const hostFlags = (): string[] => ["--apps", `${fileURLToPath(new URL("./demo-app.js", import.meta.url))},kv-disk`];
   return await withCluster({ name: "demo", downAfterMs, keep, hostFlags }, view, (cluster, stop) =>
-    runIn(cluster, options, { view, stop }),
+    runIn(cluster, options, view, stop),
   );
 }
 
-interface Frame {
-  readonly view: DemoView;
-  readonly stop: AbortSignal;
-}
-
-async function runIn(cluster: LocalCluster, options: DemoOptions, { view, stop }: Frame): Promise<number> {
+async function runIn(cluster: LocalCluster, options: DemoOptions, view: DemoView, stop: AbortSignal): Promise<number> {
   const limit = new Deadline(TOTAL_LIMIT_MS, stop);
   const story = new DemoScenario({ cluster, options, view, limit });
   try {
