@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { kvApp } from "../../nodehost/apps/index.js";
 import { OpError } from "../../nodehost/index.js";
 import { defineObject, encodeValue, objectApp, objectCalls } from "../../nodehost/objects.js";
-import { HostClient } from "../../shared/client/index.js";
+import { HostClient, MasterClient } from "../../shared/client/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { BackedUp } from "../../test/kit/backups.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
@@ -55,6 +55,20 @@ test("objects are saved at one moment; a broken hold fails the backup, which rem
   }
   const { events } = await d.call(MASTER_SERVICE.listEvents, {});
   assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /not at the same time/);
+});
+
+test("a keyspace that a restore has replaced and sealed is saved like any other", async (t) => {
+  const { d, backUp } = await open(t);
+  const addresses = d.members.map(({ apiAddress }) => apiAddress);
+  const masters = new MasterClient(addresses, undefined, { timeoutMs: HANG_MS });
+  t.after(() => masters.close());
+  const { oldName } = await masters.backups.restore({
+    from: (await backUp()).directory,
+    keyspace: "main",
+    replace: true,
+  });
+  const after = await backUp();
+  assert.deepEqual([after.failed, new Set(Object(await consistentIn(after)))], [0, new Set(["main", oldName])]);
 });
 
 test("hosts need no access to the directory, and failed backups do not pile up", async (t) => {

@@ -13,7 +13,8 @@
  * - No hold ends before all states are pinned. Otherwise shard B could be pinned and then accept a message, which shard
  *   A removes from its outbox before A is pinned. Neither pinned state would have the message.
  *
- * A hold also expires by itself, in case this master dies. `release` reports whether the hold has expired.
+ * A hold also expires by itself, in case this master dies. `release` reports whether the hold has expired. A sealed shard
+ * (nodehost/rsm/seal.ts) refuses a hold and needs none, because its state never changes again.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -80,7 +81,12 @@ export async function pinConsistentCut<P extends PinnedShardState>(
 ): Promise<ConsistentCutResult<P>> {
   const id = env.random.hex(16);
   const beganMs = env.now();
-  const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
+  const sealed = new Set<ShardId>();
+  const hold = (shardId: ShardId, attempt: number) =>
+    port.hold(shardId, { id, forMs: holdMs }, attempt).catch((error: unknown) => {
+      if (!hasCode(error, "DL_ERR_SHARD_SEALED")) throw error;
+      sealed.add(shardId);
+    });
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
   // A shard whose app has no objects rejects `hold` with DL_ERR_INVALID_OPERATION. If at least one shard rejected it in
@@ -93,7 +99,8 @@ export async function pinConsistentCut<P extends PinnedShardState>(
   // Release all shards, because a `hold` call that got no answer may still have taken effect. If the cut has already
   // failed, one attempt is enough, because holds also expire.
   const isWhole = pinned.done.size === ofObjects.length;
-  const release = (shardId: ShardId, attempt: number) => port.release(shardId, id, attempt);
+  const release = async (shardId: ShardId, attempt: number) =>
+    sealed.has(shardId) || port.release(shardId, id, attempt);
   const released = await onAll(env, ofObjects, isWhole ? beganMs + holdMs : 0, release);
   const broken = [...released.done].filter(([, lasted]) => !lasted).map(([shardId]) => [shardId, BROKEN] as const);
   const why =
