@@ -6,7 +6,7 @@ import { findTenant, isShardOfUnfinishedRestore, type MasterStateView } from "..
 
 const NAMED_MAX = 5;
 
-/** The part of the deployment that a backup covers, besides shard 0. */
+/** The part of the deployment that a backup covers. */
 export interface BackupSelection {
   /** For example "keyspace acme". */
   readonly text: string;

@@ -32,6 +32,7 @@ import { markFailedIfSplitOverlapped, splitsInProgressBetween, waitForOpenSplits
 import type { BackupTarget } from "./backup-targets.js";
 import { pinConsistentCut } from "./keyspace-cut.js";
 import { keyspacesWithCrossShardMessages, type MessagingKeyspace } from "./linked-keyspaces.js";
+import { excerptOfMasters, exportExcerpt } from "./masters-excerpt.js";
 
 export interface BackupOptions {
   /** An absolute path. */
@@ -45,7 +46,7 @@ export interface BackupOptions {
   readonly keep: number;
   /** Back up shard 0 only. */
   readonly mastersOnly: boolean;
-  /** Back up only these shards, and shard 0. Such a backup takes no part in retention. */
+  /** Back up only these shards, and their records in shard 0. Such a backup takes no part in retention. */
   readonly only?: BackupSelection | undefined;
 }
 
@@ -156,7 +157,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   const pruned = await target.finish({
     ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
     consistent: consistent.filter((name) => !splits.some(({ keyspace }) => keyspace === name)),
-    origin: originOf(db),
+    origin: originOf(job.only === undefined ? db : excerptOfMasters(db, job.only)),
     ...(job.only && { only: job.only.text }),
     ...(retired.length > 0 && { retired }),
   });
@@ -228,14 +229,15 @@ function shardsOf({ mastersOnly, only }: BackupJob, db: MasterStateView, before 
  * returned anyway, and `db` may then differ from it.
  */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterStateView; readonly entry: BackupEntry }> {
-  const { env, store, target, progress, mastersOnly } = run;
+  const { env, store, target, progress, mastersOnly, only } = run;
+  const source = only === undefined ? mastersSource(run) : exportExcerpt(env, mastersSource(run), only);
   const untilMs = env.now() + BUSY_MS;
   for (let attempt = 1; ; attempt++) {
     await waitForOpenSplits(run, () => store.view(), untilMs);
     const db = store.view();
     progress.total = 1 + shardsOf(run, db).filter((shard) => !isShardOfUnfinishedRestore(shard)).length;
     if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
-    const entry = await exportShard(run, MASTER_SHARD_ID, () => mastersSource(run));
+    const entry = await exportShard(run, MASTER_SHARD_ID, () => source);
     // A split that was proposed just before the backup began may have been applied since `db` was read. The export may
     // then differ from `db`, so try again.
     const isSettled = splitsInProgressBetween(db, store.view()).length === 0;

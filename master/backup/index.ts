@@ -21,6 +21,7 @@ export { type BackupDownloadPart, createDownloadTarget } from "./backup-targets.
 export { DivergedReplicas } from "./diverged-replicas.js";
 export { uploadShardExport } from "./export-upload.js";
 export { keyspacesWithCrossShardMessages } from "./linked-keyspaces.js";
+export { MASTERS_EXCERPT_APP } from "./masters-excerpt.js";
 export { type ReplacementRequest, requestReplacement } from "./replacement-request.js";
 export {
   describeRestore,

@@ -7,6 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { MASTERS_EXCERPT_APP } from "../../../master/backup/index.js";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
 import { advertisedAddressesOf } from "../../../shared/config/index.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
@@ -59,7 +60,13 @@ async function rebuild({ output, configPath }: CliContext, flags: RecoverMasters
   const replicaId = await freeId(from);
   const lineage = flags.lineage === undefined ? {} : { lineage: count("lineage", flags.lineage) };
   const members = new Map([[replicaId, raftAddress]]);
-  const report = await importSnapshot({ from, dataDir: values.data, ...lineage, replicaId, members, dryRun });
+  const options = { from, dataDir: values.data, ...lineage, replicaId, members };
+  const planned = await importSnapshot({ ...options, dryRun: true });
+  if (planned.app === MASTERS_EXCERPT_APP)
+    throw invalidArgument(
+      `${named}: the backup has only some shards: take a full backup, or one made with --masters-only`,
+    );
+  const report = dryRun ? planned : await importSnapshot(options);
   const { index, exportedAtMs, after, done } = report;
   const plan = [
     `master ${replicaId} at ${raftAddress} is made in ${values.data}, the only one, with lineage ${after.lineage}`,

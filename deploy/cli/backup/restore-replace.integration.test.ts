@@ -1,11 +1,19 @@
 /** The backup of one shard or keyspace, and `restore --replace`, by the command. */
 import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { codeIs } from "../../../test/kit/deployment.js";
 import { Tenants } from "../../../test/kit/tenants.js";
 import { eventually } from "../../../test/kit/wait.js";
 
 const SEALED = codeIs("DL_ERR_SHARD_SEALED");
+
+function filesMatching(directory: string, pattern: RegExp): string[] {
+  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  const paths = files.map(({ parentPath, name }) => join(parentPath, name));
+  return paths.filter((file) => pattern.test(readFileSync(file, "latin1")));
+}
 
 test("one shard is backed up and replaced; its old data is sealed and kept, and its neighbour is untouched", async (t) => {
   const tenants = await Tenants.open(t, 1);
@@ -15,6 +23,7 @@ test("one shard is backed up and replaced; its old data is sealed and kept, and 
   assert.match(await b.ok("backup", "create", "--shard", "acme", "--download", saved), /^2 of 2 shards/);
   assert.match(await b.ok("backup", "list", saved), /2 of 2, only shard acme/);
   assert.match(await b.ok("backup", "verify", saved), /it has only shard acme\n.*is complete/);
+  assert.deepEqual(filesMatching(saved, /globex/), []);
   const { master } = b.d.masters.get(await b.d.leaderId()) ?? assert.fail();
   assert.equal(master.backups.history.lastComplete, undefined, "it is no backup of the deployment");
   await b.d.put(old, "plan", "bad");
@@ -29,6 +38,21 @@ test("one shard is backed up and replaced; its old data is sealed and kept, and 
     [[...restore, "--shard", "globex", "--replace", "--yes"], /has no shard "globex", only shard acme/],
     [[...restore, "--replace", "--yes"], /--replace needs --keyspace or --shard/],
     [[...restore, "--everything", "--yes"], /has only shard acme/],
+    [
+      [
+        "master",
+        "recover",
+        "--from",
+        saved,
+        "--data",
+        b.d.pathOf("master"),
+        "--deployment-id",
+        "77",
+        "--ports",
+        "7400",
+      ],
+      /the backup has only some shards/,
+    ],
     [["backup", "create", "--shard", "nobody", "--to", saved], /shard "nobody" is unknown/],
     [["backup", "create", "--shard", "acme", "--keep", "1", "--to", saved], /keep has no effect/],
   ];
@@ -72,7 +96,13 @@ test("a keyspace is replaced although other tenants have its temporary names, an
   const old = (await masters.waitForKeyspace("acme")).shards[0]?.shardId;
   const others = ["acme.restoring", `acme.replaced-${old}`];
   for (const name of others) await signUp(name);
+  await masters.changeKeyspace("acme", { maxBytes: "20MB", reason: "unpaid invoice" });
   const { directory } = await masters.backup({ to: b.d.pathOf("backups"), keyspace: "acme" });
+  assert.deepEqual(
+    filesMatching(directory, /acme\.re|invoice/),
+    [],
+    "it has no other tenants, and no operator's notes",
+  );
   const { oldName } = await masters.backups.restore({ from: directory, keyspace: "acme", replace: true });
   assert.equal(oldName, `acme.replaced-${old}_`);
   assert.match((await masters.detailed.deleteKeyspace(oldName, { dryRun: true })).plan.join(), /add --shards/);
