@@ -15,3 +15,4 @@ export {
   settingsOf,
 } from "./schema.js";
 export { DOWN_AFTER_MIN_MS } from "./timing.js";
+export { isBooleanWord } from "./values.js";

@@ -99,6 +99,11 @@ export const natsSubjectSetting = form((value) => {
 const TRUE = ["true", "yes", "on", "1"];
 const FALSE = ["false", "no", "off", "0"];
 
+/** True if `booleanSetting` accepts the word. */
+export function isBooleanWord(word: string): boolean {
+  return [...TRUE, ...FALSE].includes(word.trim().toLowerCase());
+}
+
 /** The schema of a boolean setting; upper and lower case are accepted. */
 export const booleanSetting = form((value) => {
   const word = String(value).trim().toLowerCase();

@@ -5,6 +5,7 @@
 
 import {
   DEFAULT_APPS,
+  isBooleanWord,
   type LoadedConfig,
   loadConfig,
   type NodeHostConfig,
@@ -29,6 +30,7 @@ export function addSettings(command: Command, kind: ProcessKind): Command {
     // A setting that is off by default is turned on by its flag alone, as in --insecure.
     command.addOption(new Option(`${flag} ${defaultText === "false" ? "[value]" : "<value>"}`, shown));
   }
+  keepArgumentsAfterSwitches(command);
   if (kind !== "master") {
     command.option("--label <key=value>", "add a label to `labels`, or override one (repeatable)", gathered);
     command.option(
@@ -38,6 +40,16 @@ export function addSettings(command: Command, kind: ProcessKind): Command {
     );
   }
   return command;
+}
+
+/** Commander takes any word after a switch as its value, such as the module in `serve --insecure app.mjs`. */
+function keepArgumentsAfterSwitches(command: Command): void {
+  const switches = new Set(command.options.filter(({ optional }) => optional).map(({ long }) => long));
+  const parseOptions = command.parseOptions.bind(command);
+  // An empty word stays the value, and is refused. It usually comes from an unset shell variable.
+  const isArgument = (next = ""): boolean => next.trim() !== "" && !isBooleanWord(next);
+  command.parseOptions = (args) =>
+    parseOptions(args.map((word, at) => (switches.has(word) && isArgument(args[at + 1]) ? `${word}=true` : word)));
 }
 
 function gathered(value: string, before: readonly string[] = []): readonly string[] {

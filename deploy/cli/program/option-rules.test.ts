@@ -91,3 +91,17 @@ test("options that take effect cause no warning", async () => {
   ];
   for (const line of lines) assert.equal(await verdictOf(line), "", line);
 });
+
+test("the flag of a switch takes the next word only if that is true or false", async () => {
+  const parse = async (line: string): Promise<unknown[]> => {
+    const program = buildProgram(() => {}, addSettings);
+    const serve = program.commands.find((command) => command.name() === "serve")?.action(() => {}) ?? assert.fail();
+    await program.parseAsync(line.split(" "), { from: "user" });
+    return [serve.opts()["insecure"], ...serve.args];
+  };
+  assert.deepEqual(await parse("serve --insecure app.mjs"), ["true", "app.mjs"]);
+  assert.deepEqual(await parse("serve --insecure False app.mjs"), ["False", "app.mjs"]);
+  assert.deepEqual(await parse("serve --insecure=maybe app.mjs"), ["maybe", "app.mjs"]);
+  // An unset shell variable must be refused as a value, and must not turn the switch on.
+  assert.deepEqual(await parse("serve app.mjs --insecure "), ["", "app.mjs"]);
+});
