@@ -12,6 +12,8 @@ test("the old generation's limit is the heap limit minus the young generation", 
   assert.equal(old(448, "--max_semi_space_size 48"), 256);
   assert.equal(old(448, "--max-old-space-size=100 --max-old-space-size=256"), 256);
   assert.equal(old(4_192, ""), 4_096);
+  assert.equal(old(4_192, "--max-old-space-size-percentage=50 --max-old-space-size=256"), 4_096);
+  assert.equal(old(4_192, "--max-old-space-size=256 --max-old-space-size-percentage=0.5"), 4_096);
   // Flags that were set for children.
   assert.equal(old(200, "--max-old-space-size=4096 --max-semi-space-size=128"), 180);
 });

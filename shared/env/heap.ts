@@ -28,8 +28,12 @@ const SEMI_SPACE_MIB_MAX = 32;
  */
 export function oldGenerationLimitBytes(wholeBytes: number, flags: string): number {
   const flag = (name: string): number =>
-    Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
-  const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
+    Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ]([\\d.]+)`, "g"))].at(-1)?.[1] ?? 0);
+  // Node ignores --max-old-space-size if the percentage is given too, in any order.
+  const hasPercentage = flag("max-old-space-size-percentage") > 0;
+  const oldBytes = hasPercentage
+    ? 0
+    : MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
   // The program may have changed NODE_OPTIONS for its children, so a flag in that variable might not apply to this
   // process. A flag therefore counts only if the size that it sets is below the actual limit, `wholeBytes`.
   if (oldBytes > 0 && oldBytes < wholeBytes) return oldBytes;
@@ -37,8 +41,7 @@ export function oldGenerationLimitBytes(wholeBytes: number, flags: string): numb
   const youngBytes = SEMI_SPACES * MIB * 2 ** Math.ceil(Math.log2(flag("max-semi-space-size")));
   if (youngBytes > 0 && youngBytes < wholeBytes) return wholeBytes - youngBytes;
   const leastBytes = wholeBytes - SEMI_SPACES * MIB * SEMI_SPACE_MIB_MAX;
-  const isResized = flag("max-old-space-size-percentage") > 0 && leastBytes > 0;
-  return isResized ? leastBytes : Math.max(leastBytes, OLD_SHARE * wholeBytes);
+  return hasPercentage && leastBytes > 0 ? leastBytes : Math.max(leastBytes, OLD_SHARE * wholeBytes);
 }
 
 /** The size of the old generation, together with the blocks that extend it (block-pool.ts). */
