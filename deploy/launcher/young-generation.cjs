@@ -41,7 +41,7 @@ function limitYoungGeneration() {
   try {
     process.execve(execPath, [execPath, ...execArgv, ...args], { ...env, ...variables });
   } catch {
-    // Windows has no execve, and the permission model may forbid it. The server then only takes more memory.
+    // Windows has no execve. The server then only takes more memory.
   }
 }
 

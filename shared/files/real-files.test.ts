@@ -1,5 +1,6 @@
 /** Files and directories that the process creates are accessible to its user only. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import { mkdtemp, rm, stat } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
@@ -34,4 +35,14 @@ test("the space of a disk is counted in fragments", async (t) => {
     syncBuiltinESMExports();
   });
   assert.deepEqual(await readDiskSpace("."), { freeBytes: 10 * 4096, sizeBytes: 95 * 4096 });
+});
+
+test("under Node's permission model, which disables fsync, no directory is made", async (t) => {
+  const root = await mkdtemp(join(tmpdir(), "drumline-permission-"));
+  t.after(() => rm(root, { recursive: true }));
+  const program = `const { createRealFiles } = await import(${JSON.stringify(new URL("real-files.js", import.meta.url))});
+    await createRealFiles().makeDirectory(process.argv[1]).catch((error) => console.log(error.code));`;
+  const flags = ["--permission", "--allow-fs-read=*", `--allow-fs-write=${root}`, "--input-type=module"];
+  const { stdout } = spawnSync(process.execPath, [...flags, "-e", program, join(root, "data")], { encoding: "utf8" });
+  assert.deepEqual([stdout, fs.readdirSync(root)], ["DL_ERR_INVALID_OPERATION\n", []]);
 });

@@ -8,6 +8,7 @@
 
 import * as fs from "node:fs";
 import { resolve as absolute, dirname, join } from "node:path";
+import { OpError } from "../errors.js";
 import { isError } from "../kinds.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "./port.js";
 
@@ -49,6 +50,11 @@ class RealFiles implements Files {
   }
 
   async makeDirectory(path: string): Promise<void> {
+    // Whatever stores data begins with its directory, so this refuses before anything is written.
+    if (process.permission !== undefined) {
+      const what = `cannot store data in ${path}, because Node's permission model disables fsync`;
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: start Node without --permission`);
+    }
     const target = absolute(path);
     const options = { recursive: true, mode: DIRECTORY_MODE } as const;
     const made = await call<string | undefined>((done) => fs.mkdir(target, options, done)).catch((error: unknown) => {

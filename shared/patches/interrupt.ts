@@ -37,17 +37,13 @@ function evaluate(expression: string): void {
  */
 export function checkWatchdogCanInterrupt(): boolean {
   let works = false;
-  try {
-    const session = new Session();
-    session.connect();
-    // A session of the same thread answers synchronously.
-    session.post("Runtime.evaluate", { expression: "typeof process.reallyExit" }, (error, answer) => {
-      works = error === null && answer.result.value === "function";
-    });
-    session.disconnect();
-  } catch {
-    // Node's permission model forbids the inspector.
-  }
+  const session = new Session();
+  session.connect();
+  // A session of the same thread answers synchronously.
+  session.post("Runtime.evaluate", { expression: "typeof process.reallyExit" }, (error, answer) => {
+    works = error === null && answer.result.value === "function";
+  });
+  session.disconnect();
   if (!works || !isMainThread) {
     warnPatchIneffective("The watchdog's use of the inspector", "an effect that blocks after an await is not stopped");
   }

@@ -14,14 +14,14 @@ import { interceptServerPath } from "./intercept.js";
 
 const urlOf = (path: string): string => JSON.stringify(new URL(`../../${path}.js`, import.meta.url).href);
 
-async function run(program: string, flags: readonly string[] = []): Promise<{ stdout: string; stderr: string }> {
-  const args = [...flags, "--input-type=module", "-e", program];
+async function run(program: string): Promise<{ stdout: string; stderr: string }> {
+  const args = ["--input-type=module", "-e", program];
   return await promisify(execFile)(process.execPath, args, { timeout: HANG_MS });
 }
 
 /** The patches of which the program warns. */
-async function warnings(program: string, flags?: readonly string[]): Promise<string[]> {
-  const { stderr } = await run(program, flags);
+async function warnings(program: string): Promise<string[]> {
+  const { stderr } = await run(program);
   return [...stderr.matchAll(/DrumlineWarning: (.*) has no effect/g)].map(([, patch = ""]) => patch);
 }
 
@@ -103,8 +103,6 @@ test("the watchdog warns if the inspector cannot reach its host", async () => {
     watchdog.begin("room.say");
     watchdog.close();
   })`;
-  const permissions = ["--permission", "--allow-fs-read=*", "--allow-worker"];
-  assert.deepEqual(await warnings(watch, permissions), expected);
   const inThread = `new (await import("node:worker_threads")).Worker(${JSON.stringify(watch)}, { eval: true, execArgv: [] })`;
   assert.deepEqual(await warnings(inThread), expected);
 });
