@@ -60,7 +60,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   const isUploaded = directory === "";
   if (!isUploaded && !EXPORT_DIRECTORY_PATTERN.test(path.join(directory, "shard-1"))) {
     throw invalidArgument(
-      `directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without spaces`,
+      `directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path of at most 290 characters`,
     );
   }
   const why = formatAuditReason(request);

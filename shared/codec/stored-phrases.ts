@@ -21,8 +21,11 @@ export const STABLE_ERROR_PHRASES = {
    */
   schemaThrew: "its schema threw",
   schemaIsAsynchronous: "its schema is asynchronous",
-  /** The masters store a reason with each operation. If the operation restores a shard, its reason has this prefix. */
-  restoreFrom: (source: string) => `restore from ${source} : `,
+  /**
+   * The masters store a reason with each operation. If the operation restores a shard, its reason has this prefix.
+   * `source` is an absolute path, which is quoted as a JSON string if it has spaces.
+   */
+  restoreFrom: (source: string) => `restore from ${/\s/.test(source) ? JSON.stringify(source) : source} : `,
   /**
    * The prefix of the stored failure text when a restore operation has given up its new replica. That restored replica
    * may still exist.
@@ -64,7 +67,8 @@ export function isRestoreOperationReason(reason: string): boolean {
  * the reason names no export.
  */
 export function restoreSourceOf(reason: string): string {
-  return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
+  const [, plain = "", quoted] = /^restore from (?:(\/\S+)|("(?:[^"\\\p{Cc}]|\\["\\])+")) : /u.exec(reason) ?? [];
+  return quoted === undefined ? plain : JSON.parse(quoted);
 }
 
 /** True if the stored failure text of a restore operation says that the restored replica may still exist. */

@@ -1,12 +1,13 @@
 /** Tests the restore of a shard that has lost all its members, in the small world. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { restoreSourceOf, STABLE_ERROR_PHRASES } from "../../../shared/codec/stored-phrases.js";
 import { isOpError } from "../../../shared/errors.js";
 import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { planRestore } from "../index.js";
 
-const REQUEST = { shardId: 1, from: "/backups/shard-1", why: "fire (by ann)" };
+const REQUEST = { shardId: 1, from: '/my "backups" : monday/shard-1', why: "fire (by ann)" };
 
 function refuses(code: string, text: RegExp) {
   return (error: unknown) => isOpError(error) && error.code === code && text.test(error.message);
@@ -91,4 +92,10 @@ test("a restore is refused while a member may have data", () => {
   assert.throws(restore, refuses("DL_ERR_SHARD_NOT_READY", /it may come back/));
   world.run(4 * TIMING.downMs);
   assert.throws(restore, refuses("DL_ERR_REJECTED", /still has data of shard 1: drumline recover/));
+});
+
+test("the path of an export without spaces is stored as it is, as in every earlier version", () => {
+  const from = '/50%25"/shard-1';
+  assert.equal(STABLE_ERROR_PHRASES.restoreFrom(from), `restore from ${from} : `);
+  assert.equal(restoreSourceOf(`restore from ${from} : a fire : "again"`), from);
 });

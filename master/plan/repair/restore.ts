@@ -31,8 +31,8 @@ import { planCurrentStepRequest } from "./operation-steps.js";
 import { RunningOperation } from "./running-operation.js";
 import { assessQuorumLoss } from "./survivors.js";
 
-/** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
-export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
+/** Matches an export directory that can be stored in the reason of an operation: an absolute path of limited length. */
+export const EXPORT_DIRECTORY_PATTERN = /^\/[^\p{Cc}\p{Cs}]{1,299}$/u;
 
 /** A validated restore from an export: the chosen host, and the commands that start the restore. */
 export interface RestorePlan {
