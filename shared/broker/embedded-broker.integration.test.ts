@@ -124,7 +124,10 @@ for (const { title, skip, start, startWithUser } of SERVERS) {
       scenario(start, async (open) => {
         const a = await open({ headers: true, no_responders: true });
         a.send("SUB inbox.* 9\r\nPUB nobody inbox.1 2\r\nhi\r\n");
-        assert.deepEqual(await a.message(), ["HMSG inbox.1 9 16 16", "NATS/1.0 503\r\n\r\n"]);
+        const [line, headers = ""] = await a.message();
+        assert.equal(line, `HMSG inbox.1 9 ${headers.length} ${headers.length}`);
+        // Newer versions of nats-server add the subject of the request.
+        assert.match(headers, /^NATS\/1\.0 503\r\n(Nats-Subject: nobody\r\n)?\r\n$/);
         const b = await open();
         b.send("SUB inbox.* 9\r\nPUB nobody inbox.1 2\r\nhi\r\n");
         assert.deepEqual(await b.sync(), []);
