@@ -73,6 +73,8 @@ const SHORT_TEXT = 40;
 const SHORT_READ = 8;
 /** Up to this length, a JavaScript loop copies bytes faster than a native call does. */
 const SHORT_COPY = 32;
+/** Up to this length, a JavaScript loop compares bytes faster than a native call does. */
+const SHORT_COMPARE = 128;
 /**
  * The default initial size of a writer's buffer. Small buffers come from Node's buffer pool, and a larger initial size
  * would use up that pool sooner.
@@ -216,6 +218,15 @@ export class ValueWriter {
   /** Returns a view of the bytes written from the offset `start` on. The view is valid until the next write. */
   since(start: number): Uint8Array {
     return this.#bytes.subarray(start, this.#length);
+  }
+
+  /** True if exactly these bytes were written. */
+  equals(other: Uint8Array): boolean {
+    const [bytes, length] = [this.#bytes, this.#length];
+    if (other.length !== length) return false;
+    if (length > SHORT_COMPARE) return bytes.compare(other, 0, length, 0, length) === 0;
+    for (let i = 0; i < length; i++) if (bytes[i] !== other[i]) return false;
+    return true;
   }
 
   /** Everything written. The writer must not be used again. */

@@ -57,6 +57,7 @@ import {
   NO_CHANGES,
   takeBytesWithinLimit,
 } from "./context.js";
+import { FetchedRows } from "./fetched-rows.js";
 import {
   decodeAndCheckArguments,
   type Method,
@@ -202,21 +203,10 @@ export class AppInvoker {
         atRemoval: undefined,
         hasEnded: false,
       };
-      const context = createMethodContext(running, rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows));
-      const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
-      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
-      const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
-      result.answer = {
-        kind: AnswerKind.Returned,
-        code: "",
-        value: takeBytesWithinLimit(bytesMax, writer.value(value)),
-      };
-      draft.close();
-      running.hasEnded = true;
-      const polluted = restorePrototype(inherited);
-      if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
-      if (kind === "query") draft.checkUnchanged();
-      else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
+      const fetched = rows === undefined || kind === "query" ? undefined : new FetchedRows(false);
+      this.#invoke(running, given, fetched, inherited);
+      if (!result.removed && fetched?.hasUnstoredEdit(result, this.#writer) === true)
+        this.#checkEditsAreUsed(running, state, inherited);
       if (result.changes === undefined && hasMadeUpValue(method, subject, state)) result.changes = NO_CHANGES;
       result.rowBytes = rows?.bytes ?? 0;
       if (indexes !== undefined && mustStoreState(result)) {
@@ -243,6 +233,52 @@ export class AppInvoker {
     } finally {
       this.#options.watchdog?.end();
     }
+  }
+
+  /** Calls the method, and encodes its answer and its changes of the state into `running.result`. */
+  #invoke(
+    running: MethodRun,
+    given: readonly unknown[],
+    fetched: FetchedRows | undefined,
+    inherited: readonly string[],
+  ): void {
+    const { method, draft, rows, result } = running;
+    const { what, kind } = method;
+    const context = createMethodContext(
+      running,
+      rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, fetched),
+    );
+    const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
+    const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
+    const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
+    result.answer = { kind: AnswerKind.Returned, code: "", value: takeBytesWithinLimit(bytesMax, writer.value(value)) };
+    draft.close();
+    running.hasEnded = true;
+    const polluted = restorePrototype(inherited);
+    if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
+    if (kind === "query") draft.checkUnchanged();
+    else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
+  }
+
+  /** Runs a command again to watch it (fetched-rows.ts), and throws if it edits a row in vain. Nothing of that run is kept. */
+  #checkEditsAreUsed(first: MethodRun, state: PlainObjectOrArray, inherited: readonly string[]): void {
+    const { method, invocation, rows } = first;
+    const [draft, result, fetched] = [new Draft(state, true), unchangedRunResult(EMPTY_ANSWER), new FetchedRows(true)];
+    const running = { ...first, draft, result, ids: undefined, atRemoval: undefined, hasEnded: false };
+    try {
+      rows?.withoutCurrent(() =>
+        this.#invoke(running, decodeAndCheckArguments(invocation, method), fetched, inherited),
+      );
+    } catch {
+      // The command has met a difference between a proxy and a plain value, so its edits cannot be judged.
+      return;
+    } finally {
+      draft.close();
+      running.hasEnded = true;
+    }
+    const lost = fetched.findLostEdit(result);
+    if (lost !== undefined)
+      throw new Mistake(`${method.what} changes its copy of ${lost}, but never stores it: call set`);
   }
 
   /**
@@ -436,7 +472,7 @@ function hasMadeUpValue({ kind, definition }: Method, { machine }: MethodTarget,
   return kind !== "query" && VisibleStates.of(definition, machine.shapes).hasMadeUpValue(state);
 }
 
-function collectionsIn(running: MethodRun, rows: RowsDraft): object {
+function collectionsIn(running: MethodRun, rows: RowsDraft, fetched: FetchedRows | undefined): object {
   const { method, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -444,7 +480,7 @@ function collectionsIn(running: MethodRun, rows: RowsDraft): object {
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
   };
-  const collections = openCollectionsForRun(method.definition, { method, result, rows, draft, check });
+  const collections = openCollectionsForRun(method.definition, { method, result, rows, fetched, draft, check });
   const { machine } = running.subject;
   const suspects = suspectCollectionsOf(method.definition, machine.shapes);
   if (suspects.length === 0) return collections;

@@ -24,8 +24,8 @@ const Room = defineObject("room", {
     unsay: ({ collections }, key: number) => collections.messages.delete(key),
     pin: ({ state, collections }) => collections.messages.append(state.pinned),
     edit({ collections }, key: number) {
-      Object.assign(collections.messages.get(key) ?? {}, { text: "changed" });
-      return collections.messages.get(key);
+      const { text } = Object.assign(collections.messages.get(key) ?? {}, { text: "changed" });
+      return [text, collections.messages.get(key)];
     },
     use({ state, collections }, method: string, ...args: unknown[]): unknown {
       state.title = "used";
@@ -95,7 +95,7 @@ test("a row is a copy, also of a part of the state, and a change of a row wakes 
   const room = new TestObjects([Room]).object(Room, "a");
   const sizes = room.watch("sizes");
   assert.deepEqual((await sizes.next()).value, [0, 0]);
-  assert.deepEqual(await room.edit(await room.pin()), { text: "pinned" });
+  assert.deepEqual(await room.edit(await room.pin()), ["changed", { text: "pinned" }]);
   assert.deepEqual((await sizes.next()).value, [1, 0]);
   await sizes.return();
 });

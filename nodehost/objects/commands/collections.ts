@@ -14,6 +14,7 @@ import type { RowsDraft } from "../drafts/rows-draft.js";
 import { isRepeatable } from "../releases/repeatable.js";
 import { hasCollectionMigration, migrateAndEncodeRow } from "../releases/row-migration.js";
 import { bytesOfRow, latin1Of } from "../state/formats/stored-object.js";
+import type { FetchedRows } from "./fetched-rows.js";
 import { listRangeOf } from "./list-range.js";
 import type { Method, MethodRunResult } from "./method.js";
 
@@ -22,6 +23,8 @@ export interface CollectionRunContext {
   readonly method: Method;
   readonly result: Pick<MethodRunResult, "removed">;
   readonly rows: RowsDraft;
+  /** Undefined in a query, which stores nothing anyway. */
+  readonly fetched: FetchedRows | undefined;
   readonly draft: ValueEncoding["draft"];
   /**
    * Throws if the run has ended, or if `writes` is true and the run may not write. `what` names the method of the
@@ -60,6 +63,7 @@ class OpenCollection implements Collection {
 
   get(key: unknown): unknown {
     const encoded = encodeRowKey(key, `the key of ${this.#begin("get", false)}`);
+    this.#owner.fetched?.beginCall();
     const row = this.#owner.rows.get(this.#name, encoded);
     return row === undefined ? undefined : this.#decoded(encoded, row);
   }
@@ -71,6 +75,7 @@ class OpenCollection implements Collection {
     const count = checkWholeNumber(options.limit, `limit of ${what}`, LIMITS.objectListRowsMax);
     const keys = rows.keys(this.#name, range, count);
     let bytes = 0;
+    this.#owner.fetched?.beginCall();
     return keys.map((key) => {
       const row = rows.get(this.#name, key) ?? "";
       bytes += row.length;
@@ -110,14 +115,16 @@ class OpenCollection implements Collection {
   clear(): void {
     this.#begin("clear", true);
     this.#owner.rows.clear(this.#name);
+    this.#owner.fetched?.onWrite(this.#name, undefined, "");
   }
 
   #decoded(key: string, row: string): unknown {
     const { method, result, rows } = this.#owner;
     const { definition } = method;
-    const value = decodeValue(bytesOfRow(row));
+    const encoded = bytesOfRow(row);
+    const value = decodeValue(encoded);
     const from = hasCollectionMigration(definition, this.#name) ? rows.versionOf(this.#name, key) : undefined;
-    if (from === undefined || from === definition.version) return value;
+    if (from === undefined || from === definition.version) return this.#handOut(key, encoded, value);
     const migrate = (old: unknown) =>
       migrateAndEncodeRow(definition, this.#name, { key: decodeRowKey(key), value: old, from });
     const bytes = migrate(value);
@@ -127,7 +134,12 @@ class OpenCollection implements Collection {
     const stored = decodeValue(bytesOfRow(row));
     if (!isRepeatable(migrated, () => decodeValue(migrate(stored)), stored))
       this.#put(key, this.#encoded(migrated, `${this.#name}.migrate`));
-    return migrated;
+    return this.#handOut(key, bytes, migrated);
+  }
+
+  #handOut(key: string, bytes: Uint8Array, value: unknown): unknown {
+    const { fetched } = this.#owner;
+    return fetched === undefined ? value : fetched.add(this.#name, key, bytes, value);
   }
 
   #isFollowed(): boolean {
@@ -159,8 +171,9 @@ class OpenCollection implements Collection {
    * check here stops an endless loop before it costs much memory.
    */
   #put(key: string, row: string): boolean {
-    const { rows } = this.#owner;
+    const { rows, fetched } = this.#owner;
     this.#lastBefore ??= rows.head(this.#name).last;
+    fetched?.onWrite(this.#name, key, row);
     if (rows.bytes <= LIMITS.objectOutcomeBytesMax) return rows.set(this.#name, key, row);
     throw new Mistake(outcomeTooLargeMessage(`the command that changes ${this.#name}`));
   }

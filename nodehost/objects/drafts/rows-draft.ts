@@ -54,6 +54,7 @@ export class RowsDraft {
   readonly #data: StoredRowReader;
   readonly #stored: StoredObject | undefined;
   readonly #pending = new Map<string, Pending>();
+  /** Each function exchanges a change with what it has replaced. So one call undoes the change, and the next redoes it. */
   #undo: (() => void)[] = [];
   #bytes = 0;
   #hasSetRows = false;
@@ -114,11 +115,18 @@ export class RowsDraft {
     const existed = last === head.last && this.get(name, key) !== undefined;
     if (value === "" && !existed) return false;
     const pending = this.#pending.get(name) ?? this.#begin(name, head);
-    const { rows, size: oldSize, last: oldLast } = pending;
-    const old = rows.get(key);
+    let { size: otherSize, last: otherLast } = pending;
+    let other = pending.rows.get(key);
     this.#undo.push(() => {
-      Object.assign(pending, { size: oldSize, last: oldLast });
-      putRow(pending, key, old);
+      const current = pending.rows.get(key);
+      putRow(pending, key, other);
+      [other, otherSize, otherLast, pending.size, pending.last] = [
+        current,
+        pending.size,
+        pending.last,
+        otherSize,
+        otherLast,
+      ];
     });
     putRow(pending, key, value);
     pending.size += Number(value !== "") - Number(existed);
@@ -144,6 +152,19 @@ export class RowsDraft {
     this.commit();
   }
 
+  /** Calls `run` on the rows as they were before the current command, and then puts that command's changes back. */
+  withoutCurrent<T>(run: () => T): T {
+    const [undo, bytes, hasSetRows] = [[...this.#undo], this.#bytes, this.#hasSetRows];
+    this.rollBack();
+    try {
+      return run();
+    } finally {
+      this.rollBack();
+      for (const redo of undo) redo();
+      [this.#undo, this.#bytes, this.#hasSetRows] = [undo, bytes, hasSetRows];
+    }
+  }
+
   /** Discards the changes since the last `commit`, and returns the remaining ones. */
   changes(): CollectionChange[] {
     this.rollBack();
@@ -153,9 +174,14 @@ export class RowsDraft {
   }
 
   #begin(name: string, { id, size, last }: Pick<Pending, "id" | "size" | "last">): Pending {
-    const old = this.#pending.get(name);
+    let other = this.#pending.get(name);
     const pending = { id, size, last, rows: new Map(), order: new SortedKeys(), gaps: new KeyGaps() };
-    this.#undo.push(() => (old === undefined ? this.#pending.delete(name) : this.#pending.set(name, old)));
+    this.#undo.push(() => {
+      const current = this.#pending.get(name);
+      if (other === undefined) this.#pending.delete(name);
+      else this.#pending.set(name, other);
+      other = current;
+    });
     this.#pending.set(name, pending);
     this.#bytes += COLLECTION_BYTES;
     return pending;
