@@ -462,6 +462,20 @@ test("when an outage ends, hosts that report stay fresh, and a silent one gets a
   assert.equal(b.state("h1"), "Down");
 });
 
+test("a crash is recorded across the end of an outage, but not across a time in which the master could not listen", () => {
+  for (const losesLink of [false, true]) {
+    const b = new Bench(10).lead();
+    for (const hostId of b.hosts.slice(0, 5)) b.silent.add(hostId);
+    b.run(2 * T.downMs);
+    for (const hostId of b.hosts.slice(1)) b.silent.delete(hostId);
+    for (let ms = 0; ms < 2 * T.outageExitMs && b.mode === "observer"; ms += STEP) b.run(STEP);
+    assert.equal(b.mode, "normal");
+    if (losesLink) for (const isLinked of [false, true]) b.detector.onLink(isLinked, b.nowMs);
+    b.report("h1", { incarnation: { counter: 2, nonce: "m" } });
+    assert.equal(b.detector.view().hosts.get("h1")?.crashedMs === undefined, losesLink);
+  }
+});
+
 test("an outage names the hosts that it waits for; they have members, and were not silent long before", () => {
   const excuses: ((b: Bench) => void)[] = [
     (b) => b.register({ empty: true }, "h3"),

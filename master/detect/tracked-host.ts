@@ -129,6 +129,8 @@ export class TrackedHost {
   #isolatedSinceMs = 0;
   #flaps: number[] = [];
   #sequence = 0;
+  /** The value of `ListeningClock.gaps` at `reportedMs`. */
+  #reportedGaps = 0;
   #stopAnnouncedMs = Number.NEGATIVE_INFINITY;
   /** The nonce (random id) of the host's previous start. */
   #earlierNonce = "";
@@ -220,7 +222,7 @@ export class TrackedHost {
       this.dataSetId === info.dataSetId &&
       this.incarnation !== undefined &&
       info.incarnation.counter > this.incarnation.counter;
-    this.#recordFailures(restarted, nowMs);
+    this.#recordFailures(restarted, nowMs, gaps);
     if (restarted) this.returnedMs = nowMs;
     // This master knows no earlier incarnation after a cold start, or after its own restart. Then only the uptime shows
     // that the host has just restarted.
@@ -243,6 +245,7 @@ export class TrackedHost {
     this.#sequence = info.sequence;
     this.baseMs = nowMs;
     this.reportedMs = nowMs;
+    this.#reportedGaps = gaps;
     this.gaps = gaps;
     this.heard = true;
     this.downLatched = false;
@@ -258,14 +261,16 @@ export class TrackedHost {
     );
   }
 
-  #recordFailures(restarted: boolean, nowMs: number): void {
+  #recordFailures(restarted: boolean, nowMs: number, gaps: number): void {
     // After an announced stop, the host's peers need a moment to reconnect, which must not count as an outage.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
     // A restart without an announced stop is a crash, unless the host is in maintenance. Nor is it a crash if the
-    // host's timeout was restarted since its last report (`heard` is false), for example because this master could not
-    // receive reports for a while. The host may then have announced its stop without this master hearing it.
-    else if (this.heard && !this.inMaintenance) this.failureHistory.recordCrash(this.reportedMs, nowMs);
+    // host's timeout was restarted (`heard` is false) and this master could not receive reports for a while. The host
+    // may then have announced its stop without this master hearing it. The end of a large outage restarts the timeout
+    // too, but without such a gap.
+    else if ((this.heard || gaps === this.#reportedGaps) && !this.inMaintenance)
+      this.failureHistory.recordCrash(this.reportedMs, nowMs);
   }
 
   /** The peers that have recently reported this host as unreachable. */
