@@ -2,13 +2,14 @@
  * Compares exactly-once proposals of `ShardClient.keyspace` with plain ones, on three host processes:
  * `npm run bench -- --rows keyspace`. The two kinds take turns, so that both meet the same noise.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Deadline } from "../../deploy/cli/local/deadline.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { encodeKvCommand, encodeKvText } from "../../nodehost/apps/index.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { removeUnlessCrashed } from "./crashes.js";
 
 const CALLERS = 256;
 const SHARDS = 16;
@@ -77,5 +78,5 @@ try {
   }
 } finally {
   await cluster.stop();
-  await rm(directory, { recursive: true });
+  removeUnlessCrashed(directory);
 }

@@ -3,7 +3,7 @@
  * `npm run bench -- --rows objects-data`. Arguments: the two numbers of objects (default 500000 5000000).
  */
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -11,6 +11,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type OpenDeployment, open } from "../../deploy/server/index.js";
 import { collection, defineObject, type ObjectRecord, type ObjectStorage } from "../../nodehost/objects.js";
+import { removeUnlessCrashed } from "./crashes.js";
 
 const HOT = 1_000;
 const CLIENTS = 256;
@@ -142,5 +143,5 @@ try {
   }
 } finally {
   await disk.close();
-  await rm(directory, { recursive: true, force: true });
+  removeUnlessCrashed(directory);
 }

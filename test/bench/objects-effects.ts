@@ -2,7 +2,7 @@
  * Measures effects that return immediately beside commands, and a million timers, with one voter and the client in one
  * process.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -10,6 +10,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type OpenDeployment, open } from "../../deploy/server/index.js";
 import { defineObject } from "../../nodehost/objects.js";
+import { removeUnlessCrashed } from "./crashes.js";
 
 const HOT = 1_000;
 const CLIENTS = 256;
@@ -81,6 +82,6 @@ for (const storage of ["memory", "disk"] as const) {
     );
   } finally {
     await drumline.close();
-    await rm(data, { recursive: true });
+    removeUnlessCrashed(data);
   }
 }

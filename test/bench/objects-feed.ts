@@ -2,7 +2,7 @@
  * Measures the change log on three host processes: `npm run bench -- --rows objects-feed`. A keyspace takes writes with
  * its log off and on in turns. Then it gets calls at a fixed rate, and a reader measures how late their changes come.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -11,6 +11,7 @@ import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { connect, type FeedClient } from "../../nodehost/objects.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
 import { eventually } from "../kit/wait.js";
+import { removeUnlessCrashed } from "./crashes.js";
 import { Note } from "./objects-note.js";
 
 const SHARDS = 16;
@@ -104,5 +105,5 @@ try {
   }
 } finally {
   await cluster.stop();
-  await rm(directory, { recursive: true, force: true });
+  removeUnlessCrashed(directory);
 }

@@ -2,11 +2,12 @@
  * Measures the CPU time of taking the first row of a collection, on disk and in memory, with one voter and the
  * client in one process: `npm run bench -- --rows objects-queue`.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type OpenDeployment, open } from "../../deploy/server/index.js";
 import { collection, defineObject, type ObjectStorage } from "../../nodehost/objects.js";
+import { removeUnlessCrashed } from "./crashes.js";
 
 const ROUNDS = 3;
 const FILL_ROWS = 5_000;
@@ -74,5 +75,5 @@ try {
   }
 } finally {
   for (const drumline of deployments) await drumline.close();
-  await rm(directory, { recursive: true, force: true });
+  removeUnlessCrashed(directory);
 }

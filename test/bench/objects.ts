@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -14,6 +14,7 @@ import { encodeKvCommand, encodeKvText } from "../../nodehost/apps/index.js";
 import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { eventually } from "../kit/wait.js";
+import { removeUnlessCrashed } from "./crashes.js";
 import type { Note } from "./objects-note.js";
 
 const SHARDS = 16;
@@ -129,5 +130,5 @@ try {
 } finally {
   for (const client of clients) client.close();
   await cluster.stop();
-  await rm(directory, { recursive: true, force: true });
+  removeUnlessCrashed(directory);
 }

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -15,6 +15,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { WebSocket } from "ws";
 import { collection, defineObject } from "../../nodehost/objects.js";
 import { connect } from "../../shared/web/browser/index.js";
+import { removeUnlessCrashed } from "./crashes.js";
 
 const ROUND_SECONDS = 5;
 /** Pages that connect at the same time, which must fit the backlog of the listening socket. */
@@ -98,7 +99,7 @@ async function runServer(count: number, rates: readonly number[]): Promise<void>
   await once(pages, "exit");
   await drumline.close();
   server.close();
-  await rm(data, { recursive: true });
+  removeUnlessCrashed(data);
 }
 
 if (process.argv[2] === "pages") await runPages(process.argv[3] ?? "", Number(process.argv[4]));

@@ -60,8 +60,11 @@ export const SEPARATE: ReadonlyMap<string, string> = new Map([
   ["workers", "worker-cost.js"],
 ]);
 
-/** True if the program succeeds. */
+/** True if the program succeeds. It and its children may write core files (crashes.ts). */
 export function runSeparate(file: string, args: readonly string[] = []): boolean {
   const script = path.join(ROOT, "dist", "test", "bench", file);
-  return spawnSync(process.execPath, [script, ...args], { stdio: "inherit" }).status === 0;
+  const withCoreFiles = 'ulimit -c "$(ulimit -H -c)"; exec "$@"';
+  return (
+    spawnSync("sh", ["-c", withCoreFiles, "sh", process.execPath, script, ...args], { stdio: "inherit" }).status === 0
+  );
 }

@@ -3,10 +3,11 @@
  * must have applied all acknowledged commands, and all states must be equal.
  */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import * as path from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
+import { removeUnlessCrashed } from "./crashes.js";
 import { mergeHistograms, newHistogram, packHistogram } from "./load/meter.js";
 import type { Answer, Command, Plan, Report, StateReport, Times, Window } from "./plan.js";
 
@@ -263,7 +264,7 @@ export class Running {
 
   async stop(): Promise<void> {
     await Promise.all(this.children.map((child) => child.stop()));
-    await rm(this.#dir, { recursive: true, force: true });
+    removeUnlessCrashed(this.#dir);
   }
 
   async #ask(command: Extract<Command, { readonly window: Window }>): Promise<Report[]> {

@@ -6,9 +6,10 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { removeUnlessCrashed } from "../crashes.js";
 import type { Check, Load, Operation, Request } from "./plan.js";
 import type { Defer, Servers, System } from "./servers.js";
 import { memoryMiB, usageOf } from "./usage.js";
@@ -145,7 +146,7 @@ export async function withSystems<T>(
   use: (running: readonly Running[]) => Promise<T>,
 ): Promise<T> {
   const directory = await mkdtemp(join(options.under, "drumline-accounts-"));
-  const undo: (() => unknown)[] = [() => rm(directory, { recursive: true, force: true })];
+  const undo: (() => unknown)[] = [() => removeUnlessCrashed(directory)];
   const defer: Defer = (step) => void undo.unshift(step);
   try {
     const running: Running[] = [];

@@ -2,10 +2,11 @@
  * `npm run bench -- master`: measures the cost and speed of a master with 1,000 hosts of 1,000 replicas each, or another
  * size. Prints a table with the goals for that size; see test/bench/README.md.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { command, positive, read } from "../../command.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { type MasterFigures, measure } from "./run.js";
 
 interface Flags {
@@ -84,7 +85,7 @@ try {
   }
   if (flags.json) say(JSON.stringify({ hosts, shards, downAfterMs: 1_000 * downAfter, ...figures }));
 } finally {
-  await rm(directory, { recursive: true, force: true });
+  removeUnlessCrashed(directory);
 }
 
 function say(text: string): void {

@@ -3,7 +3,7 @@
  * and a fourth one receives the replicas. Clients write meanwhile, and every acknowledged write is read back.
  */
 
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -13,6 +13,7 @@ import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { KvClient } from "../../../nodehost/kv.js";
 import { connect } from "../../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { Note } from "../objects-note.js";
 import { fill } from "./fill.js";
 
@@ -78,7 +79,7 @@ export async function measureBacklog(
   } finally {
     store?.close();
     await cluster.stop();
-    await rm(directory, { recursive: true, force: true });
+    removeUnlessCrashed(directory);
   }
 }
 

@@ -1,6 +1,7 @@
 /** One deployment of a given size, in the units of the command line and in a directory of its own. */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
+import { removeUnlessCrashed } from "../crashes.js";
 import { type Disturbance, measure } from "./run.js";
 
 export const FULL_SIZE = { hosts: 5, shards: 64, megabytes: 10, downAfter: 5, writes: 128, seconds: 10 };
@@ -25,6 +26,6 @@ export async function measureOnce<Figures>(
     };
     return await measure(bench, disturb);
   } finally {
-    await rm(directory, { recursive: true, force: true });
+    removeUnlessCrashed(directory);
   }
 }

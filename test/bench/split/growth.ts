@@ -3,7 +3,7 @@
  * longest call to its shard. What the masters have announced is their last dry run before it.
  */
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
@@ -13,6 +13,7 @@ import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
 import { aligned, shown } from "../accounts/report.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { ROOT } from "../programs.js";
 
 const CALLERS = 256;
@@ -53,7 +54,7 @@ export async function measureGrowth(accounts: number, under: string): Promise<st
   } finally {
     client?.close();
     await cluster.stop();
-    await rm(directory, { recursive: true, force: true });
+    removeUnlessCrashed(directory);
   }
 }
 

@@ -3,7 +3,7 @@
  * have the same hosts. The pause is the longest call of the first.
  */
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
@@ -13,6 +13,7 @@ import { appNameForStorage, type ObjectStorage } from "../../../shared/types/sto
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import { aligned, shown } from "../accounts/report.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { ROOT } from "../programs.js";
 
 export interface PauseOptions {
@@ -84,7 +85,7 @@ export async function measurePause(options: PauseOptions): Promise<Pause> {
   } finally {
     client?.close();
     await cluster.stop();
-    await rm(directory, { recursive: true, force: true });
+    removeUnlessCrashed(directory);
   }
 }
 

@@ -2,11 +2,12 @@
  * Fills a system with user records, and offers a fixed load while it does one kind of background work after the other.
  * Then it kills the servers, and starts them again. Rejects if the sum of the sampled accounts is wrong in the end.
  */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkSum } from "../accounts/run.js";
 import { privateMiB } from "../accounts/usage.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { FixedLoad, type Times } from "./load.js";
 import { type Stops, stopsSince } from "./stops.js";
 import { type Begin, type Place, type Subject, WORK, type Work } from "./subject.js";
@@ -67,7 +68,7 @@ export async function inPlace<T>(
     return await use({ directory, objects: options.objects, defer: (undo) => void undos.push(undo) });
   } finally {
     for (const undo of undos.reverse()) await undo();
-    await rm(directory, { recursive: true, force: true });
+    removeUnlessCrashed(directory);
   }
 }
 

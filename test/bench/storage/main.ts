@@ -3,12 +3,13 @@
  * limit in the same run. Prints a table, which also shows goals that are not met; the exit code is 0 in either case.
  * See test/bench/README.md.
  */
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MultiBar, type SingleBar } from "cli-progress";
 import { InvalidArgumentError } from "commander";
 import { command, read } from "../../command.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { appendScenario } from "./append.js";
 import { type Bench, describeMachine, type Row, type Scenario, table } from "./report.js";
 import { restartScenario } from "./restart.js";
@@ -54,11 +55,11 @@ async function main(): Promise<number> {
       const directory = join(parent, name);
       await mkdir(directory);
       rows.push(...(await runOne(name, { directory, quick: flags.quick, note: (text) => notes.push(text) })));
-      await rm(directory, { recursive: true, force: true });
+      removeUnlessCrashed(directory);
     }
     await present({ command: line(), quick: flags.quick, machine: describeMachine(parent), rows, notes }, flags);
   } finally {
-    await rm(parent, { recursive: true, force: true });
+    removeUnlessCrashed(parent);
   }
   return 0;
 }

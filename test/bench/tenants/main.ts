@@ -3,7 +3,7 @@
  * limits. Exits with 1 if a goal is missed. See docs/operate/tenant-limits.md.
  */
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -13,6 +13,7 @@ import { KvClient } from "../../../nodehost/apps/kv/kv-client.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { command, positive, read } from "../../command.js";
 import { eventually } from "../../kit/wait.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { OpenLoop, type Period } from "../overload/open-loop.js";
 import { percentile } from "../workload/calls.js";
 import type { OffenderLoad, OffenderResult, OffenderSetup } from "./offenders.js";
@@ -140,5 +141,5 @@ try {
 } finally {
   cluster.kill();
   await cluster.stop();
-  await rm(directory, { recursive: true, force: true });
+  removeUnlessCrashed(directory);
 }

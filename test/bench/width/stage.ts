@@ -1,9 +1,9 @@
 /** What a row of the width benchmark is, and the resources that it uses at one size. */
-import { rm } from "node:fs/promises";
 import { type OpenDeployment, type OpenDeploymentOptions, open } from "../../../deploy/server/index.js";
 import type { FeedClient } from "../../../nodehost/objects.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { tempDir } from "../../kit/temp.js";
+import { removeUnlessCrashed } from "../crashes.js";
 import { LONG_TIMEOUT } from "../workload/deployment.js";
 import { defineItem, OTHER_TYPES, type Release } from "./app.js";
 
@@ -62,7 +62,7 @@ export class Stage {
 
   async directory(): Promise<string> {
     const directory = await tempDir();
-    this.defer(() => rm(directory, { recursive: true, force: true }));
+    this.defer(() => removeUnlessCrashed(directory));
     return directory;
   }
 

@@ -1,8 +1,9 @@
 /** Runs a workload in a process of its own, so that builds and rows share no heap and no compiled code. */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import { resolve } from "node:path";
+import { removeUnlessCrashed } from "../crashes.js";
 import type { Site } from "./deployment.js";
 
 export interface ChildOptions {
@@ -46,7 +47,7 @@ export class WorkloadProcess<Request extends object, Reply> {
 export function serveParent<Request>(answer: (request: Request, site: Site) => Promise<object>): void {
   const [home = "", under = ""] = process.argv.slice(2);
   const directory = mkdtempSync(resolve(under, "drumline-bench-"));
-  process.once("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
+  process.once("exit", () => removeUnlessCrashed(directory));
   for (const event of ["SIGINT", "SIGTERM", "disconnect"]) process.on(event, () => process.exit());
   process.on("message", async ([id, request]: [number, Request]) =>
     process.send?.([id, await answer(request, { home, directory })]),
