@@ -43,7 +43,8 @@ export class DiskStore implements OnDiskStateMachine {
   async update(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const { root, pairs, meta } = this.#opened;
     const results: Result[] = [];
-    await root.transaction(() => {
+    // lmdb commits a plain `transaction` even if its callback throws. It rolls back a child transaction.
+    await root.childTransaction(() => {
       for (const { index, cmd } of entries) {
         const { key, value }: Put = JSON.parse(textOf(cmd));
         const isNew = pairs.get(key) === undefined;

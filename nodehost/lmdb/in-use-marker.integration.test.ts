@@ -3,9 +3,13 @@
  * crash.
  */
 import assert from "node:assert/strict";
-import { cpSync, writeFileSync } from "node:fs";
+import type { ChildProcess } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { cpSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import type { RootDatabase } from "lmdb";
+import { silentLogger } from "../../shared/env/env.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { toLmdbKey } from "../apps/kv-disk/pair-codec.js";
 import { KvDiskTable } from "../apps/kv-disk/pair-table.js";
@@ -78,4 +82,50 @@ test("a missing record is found under writes, or before opening if the file is s
   await assert.rejects(KvDiskTable.open(directory), missing);
   writeFileSync(join(directory, "in-use"), "");
   await assert.rejects(KvDiskTable.open(directory, LATER), missing);
+});
+
+test("the periodic check finds an old record with a valid checksum, also under writes", async (t) => {
+  const directory = await crashed(Array(18).fill("x".repeat(1_000_000)));
+  rmSync(join(directory, "in-use"));
+  const withDb = async <T>(use: (db: RootDatabase<Buffer, Buffer>) => T): Promise<T> => {
+    const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+    return await Promise.try(use, db).finally(() => db.close());
+  };
+  const old = (await withDb((db) => db.get(toLmdbKey("3")))) ?? assert.fail();
+  const written = await KvDiskTable.open(directory);
+  await commit(written, "3", "newer");
+  await written.close();
+  await withDb((db) => db.put(toLmdbKey("3"), old));
+
+  const table = await opened(t, directory);
+  assert.ok(!table.isUnchecked);
+  let isDone = false;
+  const checked = table.check(NEVER).finally(() => {
+    isDone = true;
+  });
+  const write = async (): Promise<void> => {
+    while (!isDone) await commit(table, "key");
+  };
+  await Promise.all([assert.rejects(checked, { code: "DL_ERR_LOGDB_CORRUPT", message: /or changed/ }), write()]);
+});
+
+test("the check before opening is logged, and verifies pages and checksums with one child", async (t) => {
+  const directory = await crashed(Array(18).fill("x".repeat(1_000_000)));
+  writeFileSync(join(directory, "in-use"), "");
+  const children: ChildProcess[] = [];
+  const onSpawn = (message: unknown) => void children.push((message as { process: ChildProcess }).process);
+  subscribe("child_process", onSpawn);
+  t.after(() => unsubscribe("child_process", onSpawn));
+  const logger = { ...silentLogger, warn: t.mock.fn() };
+  const table = await KvDiskTable.open(directory, { ...LATER, env: { logger, now: () => 0 } });
+  await table.close();
+  assert.ok(!table.isUnchecked);
+  assert.equal(children.length, 1);
+  assert.equal(logger.warn.mock.callCount(), 1);
+
+  const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  await db.put(toLmdbKey("3"), Buffer.from(db.get(toLmdbKey("3")) ?? []).fill("y", 100, 101));
+  await db.close();
+  writeFileSync(join(directory, "in-use"), "");
+  await assert.rejects(KvDiskTable.open(directory, LATER), { code: "DL_ERR_LOGDB_CORRUPT", message: /checksum/ });
 });

@@ -10,7 +10,6 @@ import { tempDir } from "../../test/kit/temp.js";
 import { toLmdbKey } from "../apps/kv-disk/pair-codec.js";
 import { KvDiskTable } from "../apps/kv-disk/pair-table.js";
 import { openCheckedLmdb, openLmdb } from "./index.js";
-import { feedRecordsToChecker } from "./live-reader.js";
 import { LmdbCheckProgressLine } from "./walk-steps.js";
 
 const NEVER = new AbortController().signal;
@@ -100,38 +99,17 @@ test("a record that has vanished is damage", async (t) => {
   view.close();
 });
 
-test("a reader renews its transaction when commits pile up, and then does not compare totals", async (t) => {
-  const db = await openLmdb<Buffer, Buffer>(await tempDir(), { keyEncoding: "binary" });
-  t.after(() => db.close());
-  for (let n = 1; n <= 3; n++) db.putSync(Buffer.of(n), Buffer.alloc(5_000_000, n));
-  const read = (commits: number) => {
-    const seen: (number | string | undefined)[] = [];
-    const checker = {
-      add: (_: Buffer, value: Buffer) => void seen.push(value[0]),
-      compareTotals: () => void seen.push("totals"),
-    };
-    feedRecordsToChecker(db, checker, () => {
-      if (seen.length === 1) for (let n = 0; n < commits; n++) db.putSync(Buffer.of(3), Buffer.of(commits));
-    });
-    return seen;
-  };
-  assert.deepEqual(read(8), [1, 2, 3, "totals"]);
-  assert.deepEqual(read(9), [1, 2, 9]);
-});
-
 test("closing cancels a check, and a child that is killed from outside does not count as damage", async () => {
   const directory = await tempDir();
-  const lmdb = await openCheckedLmdb(directory, async (opened) => opened);
-  const check = (name: string, code: string): Promise<void> => {
-    writeFileSync(
-      join(directory, name),
-      `require("fs").writeSync(1, ${JSON.stringify(LmdbCheckProgressLine.Begun)}); ${code}`,
-    );
-    return lmdb.check?.(pathToFileURL(join(directory, name)), NEVER) ?? assert.fail();
+  const program = join(directory, "check.cjs");
+  const lmdb = await openCheckedLmdb(directory, async (opened) => opened, { checkProgram: pathToFileURL(program) });
+  const check = (code: string): Promise<void> => {
+    writeFileSync(program, `require("fs").writeSync(1, ${JSON.stringify(LmdbCheckProgressLine.Begun)}); ${code}`);
+    return lmdb.check?.(NEVER) ?? assert.fail();
   };
-  await assert.rejects(check("killed.cjs", "process.kill(process.pid, 'SIGKILL')"), { code: "DL_ERR_STORAGE_FAILED" });
-  await assert.rejects(check("crash.cjs", "process.kill(process.pid, 'SIGSEGV')"), { code: "DL_ERR_LOGDB_CORRUPT" });
-  const endless = assert.rejects(check("endless.cjs", "setInterval(() => {}, 1000)"), { code: "DL_ERR_CANCELED" });
+  await assert.rejects(check("process.kill(process.pid, 'SIGKILL')"), { code: "DL_ERR_STORAGE_FAILED" });
+  await assert.rejects(check("process.kill(process.pid, 'SIGSEGV')"), { code: "DL_ERR_LOGDB_CORRUPT" });
+  const endless = assert.rejects(check("setInterval(() => {}, 1000)"), { code: "DL_ERR_CANCELED" });
   await lmdb.close();
   await endless;
 });

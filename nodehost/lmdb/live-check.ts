@@ -17,13 +17,8 @@ export interface LiveLmdbCheckOptions {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;
   readonly idle: IdleLmdbCheckProcesses;
-  /** A module that calls `serveLmdbCheckRequests`. */
+  /** A module that calls `runLmdbCheckProgram`. */
   readonly program: URL;
-  /**
-   * If true, the child reads everything in one transaction, so that counts and checksums can be compared even under
-   * concurrent writes. The cost is that LMDB cannot reuse the file's pages while that transaction is open.
-   */
-  readonly isWhole?: boolean;
   readonly signal: AbortSignal;
 }
 
@@ -50,10 +45,10 @@ export async function checkLiveLmdb(check: LiveLmdbCheckOptions): Promise<void> 
 }
 
 async function run(check: LiveLmdbCheckOptions, child: () => LmdbCheckProcess | undefined): Promise<LmdbCheckResult> {
-  const { directory, isWhole = false, signal } = check;
+  const { directory, signal } = check;
   if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {
-    const result = await child()?.check({ directory: resolve(directory), isWhole }, signal);
+    const result = await child()?.check({ directory: resolve(directory) }, signal);
     return result ?? { verdict: "notBegun", ended: "no child is idle" };
   } catch (error) {
     return { verdict: "notBegun", ended: errorText(error) };

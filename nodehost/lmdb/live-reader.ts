@@ -3,12 +3,9 @@
  * writes to the environment. The child reports its progress on stdout (walk-steps.ts), with a dot for each batch. It
  * reports any error on stderr.
  *
- * LMDB does not reuse a page that an open reader may need, so a long transaction would make the file grow. Invariant:
- * after each batch, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new transaction
- * continues at the next key.
- *
- * The only exception is the check after a crash, which keeps its transaction however old it gets. That check must
- * compare the records with the stored totals (their count and checksum), which match only within one transaction.
+ * Invariant: the child reads all records in one transaction, because they match the stored totals (their count and
+ * checksum) only within one. Only the totals reveal a lost write, which leaves old records with valid checksums. The
+ * cost is that LMDB reuses no page meanwhile, so the file can grow by what is written during the check.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -17,7 +14,7 @@ import { createInterface } from "node:readline";
 import { open, type RootDatabase, type Transaction } from "lmdb";
 import { errorDetailOf, errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { isOperatingSystemError } from "./open.js";
+import { isOperatingSystemError, type LmdbEncoding } from "./open.js";
 import { buildLmdbOpenOptions } from "./options.js";
 import { LmdbCheckProgressLine } from "./walk-steps.js";
 
@@ -25,30 +22,27 @@ import { LmdbCheckProgressLine } from "./walk-steps.js";
 export interface RecordChecker {
   /** Called for each record, in key order. The value is valid only during the call. */
   add(key: Buffer, value: Buffer): void;
-  /** Compares the records with the stored totals. Called only if all records came from one transaction. */
+  /** Compares the records with the stored totals. */
   compareTotals(): void;
 }
 
 type Db = RootDatabase<Buffer, Buffer>;
 
-const COMMITS_MAX = 8;
 const SLICE = { bytes: 4 * 1024 * 1024, ms: 100 };
 const NICENESS = 10;
 const [STDOUT, STDERR] = [1, 2];
 /** Decodes without copying. lmdb passes a reused buffer, whose `length` is set to the length of the value. */
-const UNCOPIED = {
-  encode: (value: Uint8Array) => value,
-  decode: ({ buffer, byteOffset, length }: Buffer) => Buffer.from(buffer, byteOffset, length),
+export const UNCOPIED_ENCODING: LmdbEncoding = {
+  keyEncoding: "binary",
+  encoder: {
+    encode: (value) => value,
+    decode: ({ buffer, byteOffset, length }) => Buffer.from(buffer, byteOffset, length),
+  },
 };
 
-/**
- * A request to the child process to check the LMDB in `directory`, sent as one line of JSON on its stdin. With
- * `isWhole`, the child reads all records in one transaction, so that it can compare them with the count and checksum
- * that are stored in the LMDB.
- */
+/** A request to the child process to check the LMDB in `directory`, sent as one line of JSON on its stdin. */
 export interface LmdbCheckRequest {
   readonly directory: string;
-  readonly isWhole: boolean;
 }
 
 /** The main function of a child. It checks one environment per request, and exits after a check that does not pass. */
@@ -64,13 +58,13 @@ export async function serveLmdbCheckRequests(createChecker: () => RecordChecker)
   process.exit(0);
 }
 
-async function check({ directory, isWhole }: LmdbCheckRequest, checker: RecordChecker): Promise<void> {
+async function check({ directory }: LmdbCheckRequest, checker: RecordChecker): Promise<void> {
   // Check the access to the files first: lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK);
   accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
   writeSync(STDOUT, LmdbCheckProgressLine.Begun);
-  const db: Db = open({ ...buildLmdbOpenOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
-  feedRecordsToChecker(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
+  const db: Db = open({ ...buildLmdbOpenOptions(directory), ...UNCOPIED_ENCODING, readOnly: true });
+  feedRecordsToChecker(db, checker, pace);
   // Close the file first, because the host may remove or replace the file as soon as it has the verdict.
   await db.close();
   writeSync(STDOUT, LmdbCheckProgressLine.Healthy);
@@ -95,35 +89,20 @@ function pace(bytes: number, tookMs: number): void {
 }
 
 /** Passes all records to the checker. Calls `afterSlice`, which may block, after each batch of records. */
-export function feedRecordsToChecker(
-  db: Db,
-  checker: RecordChecker,
-  afterSlice: typeof pace,
-  commitsMax = COMMITS_MAX,
-): void {
-  const commits = (): number => (db.getStats() as { readonly lastTxnId: number }).lastTxnId;
-  let begunAt = commits();
-  db.resetReadTxn();
-  let transaction = db.useReadTransaction();
-  let isWhole = true;
+export function feedRecordsToChecker(db: Db, checker: RecordChecker, afterSlice?: typeof pace): void {
+  const transaction = db.useReadTransaction();
   try {
     for (let last: Buffer | undefined; ;) {
       const beganMs = performance.now();
       const slice = readSlice(db, checker, transaction, last);
       if (slice === undefined) break;
       last = slice.last;
-      afterSlice(slice.bytes, performance.now() - beganMs);
-      if (commits() - begunAt <= commitsMax) continue;
-      begunAt = commits();
-      transaction.done();
-      db.resetReadTxn();
-      transaction = db.useReadTransaction();
-      isWhole = false;
+      afterSlice?.(slice.bytes, performance.now() - beganMs);
     }
   } finally {
     transaction.done();
   }
-  if (isWhole) checker.compareTotals();
+  checker.compareTotals();
 }
 
 /** Checks one batch of records, starting after the key `after`. Returns undefined once the scan has reached the end. */

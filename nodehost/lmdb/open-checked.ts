@@ -1,8 +1,8 @@
 /**
  * Opens the LMDB of a state machine, and checks it if the previous process crashed. A crash does not damage an LMDB,
  * but damaged pages may have been the cause of the crash. The in-use marker (in-use-marker.ts) decides when the check runs:
- * - If damage may have caused the crash, a child process reads all pages before the file is opened (walk.ts). Damage
- *   then becomes an error instead of a restart loop.
+ * - If damage may have caused the crash, a child process verifies all records before the file is opened (walk.ts).
+ *   Damage then becomes an error instead of a restart loop.
  * - After any other crash, the host checks the file while it is in use.
  *
  * A file that consists mostly of free pages is also rewritten (rewrite.ts).
@@ -48,12 +48,6 @@ export interface CheckedLmdb {
   readonly file: string;
   /** Size of the file when it was opened. */
   readonly bytes: number;
-  /**
-   * True if the file was not closed cleanly, and had to be checked before it was opened instead of in the background. A
-   * child process has then already read its pages, but has not verified their content. So before using the file, the
-   * caller should compare the content with its stored checksums.
-   */
-  readonly isUnclean: boolean;
   /** The path to pass to `withReadAhead`. This field and the other optional members are absent on a simulated disk. */
   readonly mappedFile?: string;
   /** The marker that records on disk that the file is in use (in-use-marker.ts). Pass it to the file's `LmdbWriter`. */
@@ -68,7 +62,7 @@ export interface CheckedLmdb {
   /** True if the file was opened after a crash and `check` has not passed yet. */
   isUnchecked?(): boolean;
   /** Verifies all records while the file stays in use; see live-check.ts. */
-  check?(program: URL, signal: AbortSignal): Promise<void>;
+  check?(signal: AbortSignal): Promise<void>;
   /** Cancels any running check, then closes the file. */
   close(): Promise<void>;
 }
@@ -88,6 +82,11 @@ export interface OpenOptions extends LmdbRewriteOptions {
   readonly inTurn?: LmdbRewriteQueue | undefined;
   readonly coding?: LmdbEncoding;
   /**
+   * A module that calls `runLmdbCheckProgram` with the checker of this store's records. Without it, only the pages are
+   * tested after a crash, and the result has no `check`.
+   */
+  readonly checkProgram?: URL;
+  /**
    * Allows a file that was left by a crash to be opened without checking it first, unless damage may have caused the
    * crash (in-use-marker.ts). If the result's `isUnchecked()` returns true, the caller must run the result's `check` soon.
    * Without this option, every file that was left by a crash is checked before it is opened.
@@ -104,14 +103,18 @@ export async function openCheckedLmdb<T>(
   read: (opened: CheckedLmdb) => Promise<T>,
   options: OpenOptions = {},
 ): Promise<T> {
-  const { inTurn = (rewrite) => rewrite(), signal } = options;
+  const { inTurn = (rewrite) => rewrite(), signal, checkProgram } = options;
   const file = join(directory, "data.mdb");
   const mark = new InUseMarker(directory);
   const isUnchecked = mark.found === "trusted" && options.checksLater === true;
-  const isUnclean = mark.found !== "closed" && !isUnchecked;
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
   await removeRewriteLeftovers(directory);
-  if (isUnclean && bytes > 0) await verifyLmdbInChildProcess(directory);
+  if (mark.found !== "closed" && !isUnchecked && bytes > 0) {
+    const logger = options.env?.logger;
+    logger?.warn({ file, bytes }, "damaged data may have caused the last crash: the replica starts after a check");
+    await verifyLmdbInChildProcess(directory, checkProgram);
+    logger?.info({ file }, "the replica's data passed its check after the crash");
+  }
   // Create the in-use marker now, because even the first reads may crash this process, and the next start must know
   // about such a crash.
   if (bytes > 0) await mark.create();
@@ -137,13 +140,12 @@ export async function openCheckedLmdb<T>(
       rewrite,
       file,
       bytes,
-      isUnclean,
       mappedFile: file,
       mark,
       get: host.createGetter(db, file),
       isCold: () => host.pageCache.isCold(),
       isUnchecked: () => checks.isDue,
-      check: (program, signal) => checks.run(program, signal),
+      ...(checkProgram && { check: (signal: AbortSignal) => checks.run(checkProgram, signal) }),
       close,
     });
     if (bytes === 0) await mark.create();
@@ -179,12 +181,7 @@ class Checks {
     const abort = (): void => cancel.abort();
     if (this.#isClosed || signal.aborted) abort();
     signal.addEventListener("abort", abort);
-    const running = checkLiveLmdb({
-      ...this.#target,
-      program,
-      isWhole: this.isDue,
-      signal: cancel.signal,
-    });
+    const running = checkLiveLmdb({ ...this.#target, program, signal: cancel.signal });
     this.#running.set(cancel, running);
     try {
       await running;

@@ -1,5 +1,5 @@
 /**
- * A child process (walk-main.ts) checks an LMDB environment, and prints these lines to report its progress to its
+ * A child process (walk-reader.ts) checks an LMDB environment, and prints these lines to report its progress to its
  * parent (walk.ts). Exit codes would be ambiguous, because Node or a preloaded module could also set them.
  */
 export const LmdbCheckProgressLine = {

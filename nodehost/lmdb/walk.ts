@@ -3,7 +3,7 @@
  * its file into memory and follows the offsets in its pages, so damaged pages crash the process that uses them. Run the
  * walk before opening an environment: damage then becomes an error, instead of a host that crashes at every start.
  *
- * The child (walk-main.ts) must write as well as read, because only write transactions read the list of free pages. So
+ * The child (walk-reader.ts) must write as well as read, because only write transactions read the list of free pages. So
  * it works on a temporary copy: it reads all data, and commits a few times. If the file is too large to copy
  * (LIMITS.lmdbCopyBytesMax), or no copy can be made, the child uses the original, and aborts its write transaction
  * instead of committing it.
@@ -21,7 +21,7 @@ import { readDiskSpace } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { LmdbCheckProgressLine } from "./walk-steps.js";
 
-const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
+const PROGRAM = new URL("./walk-main.js", import.meta.url);
 const FILE = "data.mdb";
 const COPY = "drumline-walk-";
 /** The temporary copy must leave this much free space for the rest of the host's startup. */
@@ -45,22 +45,25 @@ export interface LmdbCheckResult {
 
 /**
  * Tests the LMDB in `directory` for damaged pages, in a child process. Rejects with DL_ERR_LOGDB_CORRUPT for damage,
- * and with DL_ERR_STORAGE_FAILED if the check could not finish.
+ * and with DL_ERR_STORAGE_FAILED if the check could not finish. A `program` that calls `runLmdbCheckProgram` verifies
+ * the content of the records in the same pass.
  */
-export async function verifyLmdbInChildProcess(directory: string): Promise<void> {
+export async function verifyLmdbInChildProcess(directory: string, program = PROGRAM): Promise<void> {
   const file = join(directory, FILE);
   const { size } = await stat(file);
   const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory, size);
   const timeoutMs = Math.ceil(LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs);
+  const walk = (...args: string[]): Promise<LmdbCheckResult> =>
+    runChildWithoutPreloadsFirst((env) => run([fileURLToPath(program), ...args], env, timeoutMs));
   let walked: LmdbCheckResult;
   try {
-    walked = await walk(copy === undefined ? [directory, "abort"] : [copy, "write"], timeoutMs);
+    walked = await (copy === undefined ? walk(directory, "abort") : walk(copy, "write"));
   } finally {
     if (copy !== undefined) await rm(copy, { recursive: true, force: true });
   }
   // Retry read-only, because the failure may affect only writers, for example on a full or read-only disk.
   const isHindered = walked.verdict === "unfinished" || (copy === undefined && walked.verdict === "notBegun");
-  if (isHindered) walked = await walk([directory, "read"], timeoutMs);
+  if (isHindered) walked = await walk(directory, "read");
   const { verdict, ended } = walked;
   if (verdict === "sound") return;
   if (verdict === "damaged") {
@@ -81,10 +84,6 @@ export async function runChildWithoutPreloadsFirst(
   const { NODE_OPTIONS, ...env } = process.env;
   const walked = await runChild(env);
   return walked.verdict === "notBegun" && NODE_OPTIONS ? await runChild(process.env) : walked;
-}
-
-function walk(args: readonly string[], timeoutMs: number): Promise<LmdbCheckResult> {
-  return runChildWithoutPreloadsFirst((env) => run(args, env, timeoutMs));
 }
 
 /**
@@ -116,7 +115,7 @@ async function copiedTo(place: string, directory: string, size: number): Promise
 
 function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<LmdbCheckResult> {
   return new Promise<LmdbCheckResult>((resolve) => {
-    execFile(process.execPath, [PROGRAM, ...args], { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
+    execFile(process.execPath, args, { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
       const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? findFirstErrorLine(stderr));
       resolve({
         verdict: verdictOfChildExit(stdout, error),

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "lmdb";
 import { crc32 } from "../../shared/codec/crc32.js";
+import { tempDir } from "../../test/kit/temp.js";
 import { createLmdbCheckpointFactory } from "./lmdb-checkpoint.js";
 
 test("rows survive a restart, after replacements and removals", async () => {
@@ -39,6 +40,20 @@ test("rows survive a restart, after replacements and removals", async () => {
   } finally {
     await rm(root, { recursive: true });
   }
+});
+
+test("a commit whose rows cannot all be encoded changes nothing", async () => {
+  const poison = Uint8Array.of(9);
+  const factory = createLmdbCheckpointFactory((bytes, seed) =>
+    bytes === poison ? assert.fail("no memory") : crc32(bytes, seed),
+  );
+  const store = await factory(await tempDir());
+  const changes = [
+    { key: "a", value: Uint8Array.of(1) },
+    { key: "b", value: poison },
+  ];
+  await assert.rejects(store.commit(changes), /no memory/);
+  assert.equal((await store.load().finally(() => store.close())).size, 0);
 });
 
 test("a row whose checksum does not match is refused", async () => {

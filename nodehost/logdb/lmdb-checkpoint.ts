@@ -107,17 +107,18 @@ class LmdbCheckpoint implements CheckpointStore {
   async commit(changes: readonly CheckpointChange[]): Promise<void> {
     if (this.#sums === undefined) await this.load();
     const sums = new Map(this.#sums);
+    // Encode the rows first, because lmdb commits a transaction even if its callback throws.
+    const rows = changes.map(({ key, value }) => {
+      if (value === undefined) sums.delete(key);
+      else sums.set(key, this.#checksum(key, value));
+      return { key, row: value && this.#row(key, value) };
+    });
+    rows.push({ key: SUM_KEY, row: this.#row(SUM_KEY, sumOf(sums)) });
     const change = (): void => {
-      for (const { key, value } of changes) {
-        if (value === undefined) {
-          this.#db.removeSync(key);
-          sums.delete(key);
-        } else {
-          sums.set(key, this.#checksum(key, value));
-          this.#db.putSync(key, this.#row(key, value));
-        }
+      for (const { key, row } of rows) {
+        if (row === undefined) this.#db.removeSync(key);
+        else this.#db.putSync(key, row);
       }
-      this.#db.putSync(SUM_KEY, this.#row(SUM_KEY, sumOf(sums)));
     };
     await this.#writer.commit(() => this.#db.transaction(change));
     this.#sums = sums;

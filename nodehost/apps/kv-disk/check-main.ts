@@ -1,7 +1,5 @@
-/**
- * The child process that checks the pairs of a kv-disk table while the table is in use (nodehost/lmdb/live-check.ts).
- */
-import { type RecordChecker, serveLmdbCheckRequests } from "../../lmdb/index.js";
+/** The child process that checks the pairs of a kv-disk table (nodehost/lmdb/open-checked.ts). */
+import { type RecordChecker, runLmdbCheckProgram } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
   decodeHashedValue,
@@ -41,4 +39,4 @@ class PairChecker implements RecordChecker {
   }
 }
 
-await serveLmdbCheckRequests(() => new PairChecker());
+await runLmdbCheckProgram(() => new PairChecker());

@@ -6,7 +6,9 @@ import assert from "node:assert/strict";
 import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import { type TestContext, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { open } from "lmdb";
+import { encodeCommandBatch } from "../../../shared/codec/command-batch.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -469,4 +471,27 @@ test("lists between changes answer like kv, and sort the changed keys only once 
     sorts += countCalls(Array.prototype, "sort", () => assert.deepEqual(list(machine, first, 9), expected));
   }
   assert.equal(sorts, 8);
+});
+
+test("a batch that reads large values yields to the event loop, and a sync meanwhile stores no part of it", async (t) => {
+  const { machine, directory } = await opened(t);
+  const memory = new KvMachine();
+  const keys = ["a", "b", "c", "d"];
+  const large = keys.map((key) => put(key, "x".repeat(1024 * 1024)));
+  const deletions = keys.map((key) => encodeKvCommand({ op: "delete", key: encodeKvText(key) }));
+  const batch = encodeCommandBatch([...deletions, ...deletions]);
+  await apply(machine, 1, large);
+  await machine.sync();
+  await apply(machine, 5, [put("small", "1")]);
+  await apply(memory, 1, [...large, put("small", "1")]);
+
+  const updating = apply(machine, 6, [batch]);
+  const syncing = machine.sync();
+  const first = await Promise.race([updating, nextTurn("another task")]);
+  assert.equal(first, "another task");
+  assert.deepEqual(await updating, await apply(memory, 6, [batch]));
+  await syncing;
+  await machine.close();
+  const again = await opened(t, directory);
+  assert.deepEqual([again.index, again.machine.getHash()], [6, memory.getHash()]);
 });

@@ -7,15 +7,22 @@
  * Invariants: `update` is deterministic and never throws, whatever the command; state and index become durable together
  * (pair-table.ts); the state hash equals that of `kv` with the same pairs.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
-import { APPLIES_COMMAND_BATCHES } from "../../../shared/codec/command-batch.js";
+import { APPLIES_COMMAND_BATCHES, decodeCommandBatch } from "../../../shared/codec/command-batch.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state-machine.js";
 import { decodeKvQuery } from "../kv/kv-codec.js";
-import { answerKvQuery, applyKvCommand, bytesToLatin1, kvCommandsOf } from "../kv/kv-commands.js";
+import {
+  answerKvQuery,
+  applySingleKvCommand,
+  bytesToLatin1,
+  kvBatchResultOf,
+  kvCommandsOf,
+} from "../kv/kv-commands.js";
 import type { KvOptions } from "../kv/kv-machine.js";
 import { KV_OPTIONS } from "../kv/kv-machine.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
@@ -29,6 +36,11 @@ const FEED_BYTES = 64 * 1024;
  * While a snapshot is restored, pairs are collected up to about this many bytes, and then written in one transaction.
  */
 const REPLACE_BYTES = 512 * 1024;
+/**
+ * An update yields to the event loop whenever it has read this many bytes of old values. A short command, such as a
+ * deletion, must read and verify the whole value that it replaces, so the size of an entry does not bound its time.
+ */
+const STEP_BYTES = 1024 * 1024;
 
 /** The app `kv-disk`, which keeps its pairs in LMDB. */
 export function kvDiskApp(options: KvOptions = {}): App {
@@ -84,14 +96,41 @@ export class KvDiskMachine implements OnDiskStateMachine {
 
   #apply(entries: readonly SmEntry[], stopsWhenFull: boolean): readonly Result[] | Promise<readonly Result[]> {
     const table = this.#openedTable();
+    const finish = (results: readonly Result[]): readonly Result[] | Promise<readonly Result[]> =>
+      table.applied(entries[results.length - 1]?.index ?? table.index)?.then(() => results) ?? results;
+    const steps = this.#steps(table, entries, stopsWhenFull);
+    let step = steps.next();
+    if (step.done === true) return finish(step.value);
+    const resume = async (): Promise<readonly Result[]> => {
+      const allowFlushes = table.deferFlushes();
+      try {
+        for (; step.done !== true; step = steps.next()) await nextTurn();
+      } finally {
+        allowFlushes();
+      }
+      return await finish(step.value);
+    };
+    return resume();
+  }
+
+  *#steps(table: KvDiskTable, entries: readonly SmEntry[], stopsWhenFull: boolean): Generator<void, Result[]> {
     const results: Result[] = [];
+    let stepStart = table.readBytes;
     for (const { cmd } of entries) {
       this.#replayBytes += cmd.length;
-      results.push(applyKvCommand(table, cmd, KV_DISK_KEY_BYTES_MAX));
+      const batch = decodeCommandBatch(cmd);
+      const singles = batch === undefined ? results : [];
+      for (const single of batch ?? [cmd]) {
+        if (table.readBytes - stepStart >= STEP_BYTES) {
+          yield;
+          stepStart = table.readBytes;
+        }
+        singles.push(applySingleKvCommand(table, single, KV_DISK_KEY_BYTES_MAX));
+      }
+      if (batch !== undefined) results.push(kvBatchResultOf(singles));
       if (stopsWhenFull && table.isFull) break;
     }
-    const pending = table.applied(entries[results.length - 1]?.index ?? table.index);
-    return pending === undefined ? results : pending.then(() => results);
+    return results;
   }
 
   /** @internal */

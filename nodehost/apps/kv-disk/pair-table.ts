@@ -23,12 +23,15 @@ import {
   UncommittedChangeBudget,
 } from "../../../shared/types/change-budget.js";
 import {
+  type LmdbBatch,
+  type LmdbChange,
   LmdbKeyPrefetcher,
   LmdbKeyVerifier,
   LmdbWriter,
   lmdbUsedBytesOf,
   type OpenOptions,
   withReadAhead,
+  writeLmdbBatch,
 } from "../../lmdb/index.js";
 import type { KvReadWriter } from "../kv/kv-commands.js";
 import { extendKeyValueHash, StateHash, startKeyValueHash } from "../kv/kv-hash.js";
@@ -63,8 +66,6 @@ const LAYER_BYTES_MAX = 512 * 1024;
 /** Heap overhead of a changed pair, besides its key and value. */
 const PAIR_BYTES = 150;
 
-const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
-
 interface Layer {
   /** The changed pairs. A value of null means that the key is deleted. */
   readonly pairs: Map<string, HashedValue | null>;
@@ -75,6 +76,8 @@ interface Layer {
 
 /** The key-value pairs of one `kv-disk` replica: those in LMDB, and the newer changes that are still in memory. */
 export class KvDiskTable implements KvReadWriter {
+  /** The total size of the values that were read from LMDB and verified. */
+  readBytes = 0;
   readonly #opened: OpenedKvTable;
   readonly #writer: LmdbWriter;
   readonly #db: KvDiskDb;
@@ -94,6 +97,8 @@ export class KvDiskTable implements KvReadWriter {
   /** Durable index. */
   #flushedIndex: number;
   #flushing: Promise<void> | undefined;
+  /** Set by `deferFlushes`, until the update has ended. */
+  #updating: Promise<void> | undefined;
 
   private constructor(opened: OpenedKvTable, account: UncommittedChangeAccount) {
     const { db, file, sums } = opened;
@@ -251,6 +256,19 @@ export class KvDiskTable implements KvReadWriter {
     return busy.catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
   }
 
+  /**
+   * Call this before an update yields to the event loop. No flush begins until the returned function is called, because
+   * it would store the changes so far under the index of the previous update. Call `applied` right after that function.
+   */
+  deferFlushes(): () => void {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#updating = promise;
+    return () => {
+      this.#updating = undefined;
+      resolve();
+    };
+  }
+
   /** Resolves when everything applied before the call is durable. Rejects with DL_ERR_DISK_FULL. */
   async flush(): Promise<void> {
     const wanted = this.#index;
@@ -273,11 +291,10 @@ export class KvDiskTable implements KvReadWriter {
   /** Begins to replace all pairs. After a crash before `endReplace`, the next start finds an empty table. */
   async beginReplace(): Promise<void> {
     await this.#flushing?.catch(() => {});
-    const metadata = encodeKvTableMetadata({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
-    await this.#commit(() => {
-      void this.#db.clearAsync();
-      void this.#db.put(KV_TABLE_METADATA_KEY, metadata);
-    });
+    await this.#commit(() => ({
+      clears: true,
+      summary: metadataOf({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true),
+    }));
     this.#verifier.onDeleted();
     this.#layers = [newLayer()];
     this.#changedKeys = undefined;
@@ -293,25 +310,24 @@ export class KvDiskTable implements KvReadWriter {
       value,
       hash: extendKeyValueHash(startKeyValueHash(key), value),
     }));
-    await this.#commit(() => {
-      for (const { key, value, hash } of hashed) void this.#db.put(toLmdbKey(key), encodeHashedValue(hash, value));
-    });
+    const changes = hashed.map(({ key, value, hash }) => ({
+      key: toLmdbKey(key),
+      value: encodeHashedValue(hash, value),
+    }));
+    await this.#commit(() => ({ changes }));
     for (const { hash, value } of hashed) this.#hash.add(hash, value.length);
     this.#count += hashed.length;
   }
 
   async endReplace(index: number): Promise<void> {
-    const sums = { index, count: this.#count, hash: this.#hash.sum };
-    await this.#commit(() => {
-      void this.#db.put(KV_TABLE_METADATA_KEY, encodeKvTableMetadata(sums, false));
-    });
+    await this.#commit(() => ({ summary: metadataOf({ index, count: this.#count, hash: this.#hash.sum }, false) }));
     this.#index = index;
     this.#flushedIndex = index;
   }
 
   /** Reads all pairs in a child process, while the table stays in use. Rejects as `checkLiveLmdb` does. */
   async check(signal: AbortSignal): Promise<void> {
-    await this.#opened.check?.(CHECK_PROGRAM, signal);
+    await this.#opened.check?.(signal);
   }
 
   async close(): Promise<void> {
@@ -359,6 +375,7 @@ export class KvDiskTable implements KvReadWriter {
     try {
       const lmdbKey = toLmdbBound(key);
       const bytes = this.#opened.get === undefined ? this.#db.get(lmdbKey) : this.#opened.get(lmdbKey);
+      this.readBytes += bytes?.length ?? 0;
       if (bytes !== undefined) return decodeHashedValue(bytes, key, this.#opened.file);
       this.#verifier.verifyAbsent(lmdbKey);
       return undefined;
@@ -383,20 +400,20 @@ export class KvDiskTable implements KvReadWriter {
   }
 
   async #write(): Promise<void> {
+    while (this.#updating !== undefined) await this.#updating;
     this.#freeze();
     const frozen = this.#layers.slice(0, -1);
     const sums = frozen.at(-1)?.sums;
     if (sums === undefined) return;
-    await this.#commit(() => {
-      void this.#db.put(KV_TABLE_METADATA_KEY, encodeKvTableMetadata(sums, false));
-      for (const [key, pair] of merged(frozen)) {
-        const lmdbKey = toLmdbKey(key);
-        if (pair === null) {
-          void this.#db.remove(lmdbKey);
-          this.#verifier.onDeleted(lmdbKey);
-        } else void this.#db.put(lmdbKey, encodeHashedValue(pair.hash, Buffer.from(pair.value, "latin1")));
-      }
-    });
+    const encode = ([name, pair]: [string, HashedValue | null]): LmdbChange => {
+      const key = toLmdbKey(name);
+      if (pair === null) this.#verifier.onDeleted(key);
+      return {
+        key,
+        value: pair === null ? undefined : encodeHashedValue(pair.hash, Buffer.from(pair.value, "latin1")),
+      };
+    };
+    await this.#commit(() => ({ changes: Array.from(merged(frozen), encode), summary: metadataOf(sums, false) }));
     // The written layers can be dropped from memory. From here on, reads find these pairs in LMDB: the `lmdb` package
     // ends its read transaction before it resolves a write, so no read sees the older state.
     this.#layers = this.#layers.slice(frozen.length);
@@ -404,12 +421,9 @@ export class KvDiskTable implements KvReadWriter {
     this.#flushedIndex = sums.index;
   }
 
-  /**
-   * Runs `change` as one transaction, and resolves when it is durable. The writes within an LMDB batch have no promises
-   * of their own, so callers discard their results with `void`.
-   */
-  async #commit(change: () => void): Promise<void> {
-    await this.#writer.commit(() => this.#db.batch(change));
+  /** Resolves when the batch is durable. `encode` is not called while the disk is known to be full. */
+  async #commit(encode: () => LmdbBatch): Promise<void> {
+    await this.#writer.commit(() => writeLmdbBatch(this.#db, encode()));
     this.#verifier.onCommitted();
     this.#committedBytes = this.usedBytes;
     this.#account.weigh(this.#activeLayer().bytes, 0);
@@ -497,6 +511,10 @@ function lowerBound(keys: readonly string[], key: string): number {
     else high = middle;
   }
   return low;
+}
+
+function metadataOf(totals: KvTableTotals, isIncomplete: boolean): LmdbChange {
+  return { key: KV_TABLE_METADATA_KEY, value: encodeKvTableMetadata(totals, isIncomplete) };
 }
 
 function newLayer(): Layer {

@@ -1,8 +1,6 @@
 /**
- * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). In two cases, all pairs are also read and
- * compared with the stored count and hash, to detect missing pairs:
- * - The table was not closed cleanly, and its check cannot be postponed to run in the background.
- * - The table was closed cleanly, and is so small that the comparison is quick.
+ * Opens the LMDB of a kv-disk table, which is checked after a crash (nodehost/lmdb). A small table is also compared with
+ * its stored count and hash after a clean stop, because that is quick.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
@@ -19,6 +17,8 @@ import {
   KV_TABLE_METADATA_KEY,
   type KvTableTotals,
 } from "./pair-codec.js";
+
+const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 
 /** Number of bytes that are hashed before yielding to the event loop. */
 const SUM_BYTES = 1024 * 1024;
@@ -49,10 +49,10 @@ export interface OpenedKvTable extends Pick<CheckedLmdb, "check" | "get" | "mark
 export function openKvTable(directory: string, options?: OpenOptions): Promise<OpenedKvTable> {
   const read = async (opened: CheckedLmdb): Promise<OpenedKvTable> => {
     const isQuick = opened.bytes <= SMALL_BYTES && opened.isUnchecked?.() !== true;
-    const sums = await readTable(opened, opened.isUnclean || isQuick);
+    const sums = await readTable(opened, isQuick);
     return { ...opened, sums };
   };
-  return openCheckedLmdb(directory, read, options);
+  return openCheckedLmdb(directory, read, { ...options, checkProgram: CHECK_PROGRAM });
 }
 
 async function readTable(

@@ -54,18 +54,20 @@ export interface KvReadWriter extends KvReader {
   delete(key: string): boolean;
 }
 
-/**
- * Applies one encoded command, or a command batch, to the pairs. Keys longer than `keyBytesMax` are answered with
- * TooBig. In a batch, a failed compareAndSet does not return the current value, because sessions store the results.
- */
+/** Applies one encoded command, or a command batch, to the pairs. Keys longer than `keyBytesMax` get TooBig. */
 export function applyKvCommand(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax = Number.POSITIVE_INFINITY): Result {
   const batch = decodeCommandBatch(cmd);
-  if (batch === undefined) return applySingle(pairs, cmd, keyBytesMax);
-  const results = batch.map((single) => {
-    const result = applySingle(pairs, single, keyBytesMax);
-    return result.value === KvStatus.CompareFailed ? COMPARE_FAILED : result;
-  });
-  return { value: KvStatus.Ok, data: encodeBatchedResults(results) };
+  if (batch === undefined) return applySingleKvCommand(pairs, cmd, keyBytesMax);
+  return kvBatchResultOf(batch.map((single) => applySingleKvCommand(pairs, single, keyBytesMax)));
+}
+
+/**
+ * Combines the results of a batch's commands. A failed compareAndSet does not return the current value here, because
+ * sessions store the results.
+ */
+export function kvBatchResultOf(results: readonly Result[]): Result {
+  const short = results.map((result) => (result.value === KvStatus.CompareFailed ? COMPARE_FAILED : result));
+  return { value: KvStatus.Ok, data: encodeBatchedResults(short) };
 }
 
 /** Returns the valid commands in a log entry, which holds one command or a command batch. */
@@ -73,7 +75,8 @@ export function kvCommandsOf(cmd: Uint8Array): KvCommand[] {
   return (decodeCommandBatch(cmd) ?? [cmd]).flatMap((single) => decodeKvCommand(single) ?? []);
 }
 
-function applySingle(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax: number): Result {
+/** Like `applyKvCommand`, for one command that may not be a batch. */
+export function applySingleKvCommand(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax: number): Result {
   const command = decodeKvCommand(cmd);
   if (command === undefined) return MALFORMED;
   if (command.key.length > keyBytesMax) return TOO_BIG;

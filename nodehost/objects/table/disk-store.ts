@@ -7,13 +7,13 @@
  * complete. In that case a snapshot was being restored, and the next start drops everything.
  */
 
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../../shared/errors.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { estimateDirtyPageBytes } from "../../../shared/types/change-budget.js";
 import {
   type CheckedLmdb,
   hasMostlyFreePages,
+  type LmdbChange,
   type LmdbRewriteQueue,
   type LmdbRewriteResult,
   LmdbWriter,
@@ -22,6 +22,7 @@ import {
   type OpenOptions,
   openCheckedLmdb,
   POOLED_VALUE_ENCODING,
+  writeLmdbBatch,
 } from "../../lmdb/index.js";
 import { DiskTable, type DiskTableTotals } from "./disk-table.js";
 import type { ValueCodec } from "./port.js";
@@ -31,8 +32,6 @@ import type { TableCache } from "./table-cache.js";
 const VERSION = 1;
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 const SUMMARY = encodeRecordName(0, "", "");
-/** The number of records that are checked before yielding to the event loop. */
-const CHECKED_RECORDS = 2_000;
 /**
  * The free pages that are reserved for deletions: `bytes`, or `share` of the file if that is more. Even a deletion
  * needs free pages, because a commit copies each page that it changes.
@@ -67,7 +66,8 @@ export function totalKeyCount({ counts }: DiskTableTotals): number {
 
 /** Returns a function that opens an LMDB directory with these options. */
 export function createLmdbOpener(options: OpenOptions): LmdbOpenFunction {
-  return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUE_ENCODING });
+  return (directory, read) =>
+    openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUE_ENCODING, checkProgram: CHECK_PROGRAM });
 }
 
 /** The tables of one replica, stored in one LMDB. */
@@ -89,10 +89,7 @@ export class DiskStore {
     this.#cache = cache;
   }
 
-  /**
-   * Opens the store. If the file is marked as unclean, as it may be after a crash, all records are verified first.
-   * Otherwise that check is skipped. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL.
-   */
+  /** Opens the store. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
   static open(
     directory: string,
     cache: TableCache,
@@ -172,17 +169,16 @@ export class DiskStore {
    */
   async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];
-    let tables: readonly DiskTableTotals[] = [];
     if (isComplete) this.#records.appendAfter(undefined);
-    const change = (): void => {
-      if (this.#records.areDiscarded) void this.#lmdb.db.clearAsync();
-      this.#writeSummary({ version: VERSION, isComplete, sheets: tables });
-      finishes = this.#tables.map((table) => table.write());
-    };
     await this.#writer.commit(() => {
       prepare?.();
-      tables = this.#tables.map((table) => table.totals());
-      return this.#lmdb.db.batch(change);
+      const summary = this.#encodeSummary(
+        isComplete,
+        this.#tables.map((table) => table.totals()),
+      );
+      const changes: LmdbChange[] = [];
+      finishes = this.#tables.map((table) => table.write(changes));
+      return writeLmdbBatch(this.#lmdb.db, { clears: this.#records.areDiscarded, changes, summary });
     });
     this.#records.onCommitted();
     this.#records.areDiscarded = false;
@@ -202,19 +198,15 @@ export class DiskStore {
   /** Drops all tables, and leaves the store incomplete. */
   async clear(): Promise<void> {
     this.#release();
-    const { db } = this.#lmdb;
-    const change = (): void => {
-      void db.clearAsync();
-      this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
-    };
-    await this.#writer.commit(() => db.batch(change));
+    const summary = this.#encodeSummary(false, []);
+    await this.#writer.commit(() => writeLmdbBatch(this.#lmdb.db, { clears: true, summary }));
     this.#records.appendAfter(SUMMARY);
     this.#records.areDiscarded = false;
   }
 
   /** Reads all records in a child process, while the store stays in use. Rejects as `checkLiveLmdb` does. */
   async checkRecords(signal: AbortSignal): Promise<void> {
-    await this.#lmdb.check?.(CHECK_PROGRAM, signal);
+    await this.#lmdb.check?.(signal);
   }
 
   async close(): Promise<void> {
@@ -229,12 +221,13 @@ export class DiskStore {
     this.#stored = [];
   }
 
-  #writeSummary(summary: DiskStoreSummary): void {
-    this.#records.write(SUMMARY, { hash: 0, body: encodeValue(summary, "the summary of a table") });
+  #encodeSummary(isComplete: boolean, sheets: readonly DiskTableTotals[]): LmdbChange {
+    const summary: DiskStoreSummary = { version: VERSION, isComplete, sheets };
+    return this.#records.encode(SUMMARY, { hash: 0, body: encodeValue(summary, "the summary of a table") });
   }
 
   async #read(): Promise<void> {
-    const { db, file, isUnclean } = this.#lmdb;
+    const { db, file } = this.#lmdb;
     const record = this.#records.get(SUMMARY);
     if (record === undefined) {
       for (const _ of db.getKeys({ limit: 1 })) throw this.#records.damaged("the summary record is missing");
@@ -245,21 +238,5 @@ export class DiskStore {
       throw new OpError("DL_ERR_VERSION", `${file} has format ${version}: install a newer version of Drumline`);
     if (!isComplete) return await this.clear();
     this.#stored = tables;
-    if (!isUnclean) return;
-    await this.#records.scan(async (pass) => {
-      for (const [at, totals] of tables.entries()) await this.#check(at + 1, totals, pass);
-    });
-  }
-
-  async #check(table: number, totals: DiskTableTotals, pass: () => unknown): Promise<void> {
-    const expected = totalKeyCount(totals);
-    let count = 0;
-    let sum = 0;
-    for (const { hash } of this.#records.all(table)) {
-      sum = (sum + hash) | 0;
-      if (++count % CHECKED_RECORDS === 0) await Promise.all([nextTurn(), pass()]);
-    }
-    if (count === expected && sum === totals.sum) return;
-    throw this.#records.damaged(`records are missing or changed: found ${count}, expected ${expected}`);
   }
 }

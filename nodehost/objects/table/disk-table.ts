@@ -11,6 +11,7 @@
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
+import type { LmdbChange } from "../../lmdb/index.js";
 import { KeyGaps } from "./key-gaps.js";
 import { estimateDecodedHeapBytes, type Table, type TableEntry, type TableView, type ValueCodec } from "./port.js";
 import { encodeRecordName, type LmdbRecordStore, type LmdbTableRecord, RecordNameReader } from "./records.js";
@@ -243,18 +244,18 @@ export class DiskTable<Value> implements Table<Value> {
   }
 
   /**
-   * Writes all changes. Must be called within an LMDB batch, after `totals`. Returns a function that must be called
-   * once the changes are durable.
+   * Encodes all changes, and adds them to `changes`. Must be called after `totals`. Returns a function that must be
+   * called once the changes are durable.
    */
-  write(): () => void {
+  write(changes: LmdbChange[]): () => void {
     const { number, records, cache } = this.#place;
     const [bytes, pageBytes] = [this.#changedBytes, this.#loadedPageBytes];
     const loaded = this.#loaded.length;
-    for (const record of this.#loaded) records.write(record.name, record);
+    for (const record of this.#loaded) changes.push(records.encode(record.name, record));
     const written = Array.from(this.#changed, (slot) => {
       const { prefix, key, value, hash } = slot;
       const body = value === undefined ? undefined : this.#kind.encode(value);
-      records.write(encodeRecordName(number, prefix.name, key), body && { hash, body });
+      changes.push(records.encode(encodeRecordName(number, prefix.name, key), body && { hash, body }));
       slot.encodedBytes = body?.length ?? 0;
       return { slot, value };
     });

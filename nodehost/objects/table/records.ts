@@ -21,7 +21,13 @@ import type { Transaction } from "lmdb";
 import { crc32OfRange, TABLE_CRC_BYTES_MAX } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
-import { type CheckedLmdb, LmdbKeyPrefetcher, LmdbKeyVerifier, withReadAhead } from "../../lmdb/index.js";
+import {
+  type CheckedLmdb,
+  type LmdbChange,
+  LmdbKeyPrefetcher,
+  LmdbKeyVerifier,
+  withReadAhead,
+} from "../../lmdb/index.js";
 
 const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
@@ -38,7 +44,6 @@ const HIGHEST = 0xff;
 /** From this size on, a record that a scan of keys has verified is kept for the read that usually follows. */
 const KEPT_RECORD_BYTES_MIN = 4096;
 const KEPT_BYTES_MAX = 16 * 1024 * 1024;
-const APPEND = { append: true } as const;
 /**
  * The smallest record that is written in LMDB's append mode. Append mode fills each page, whereas a normal insert
  * leaves space for one more record. For smaller records, appending saves less than 7 % of each page, which is not worth
@@ -188,13 +193,12 @@ export class LmdbRecordStore {
     this.#dropKept();
   }
 
-  /** Writes a record, or deletes it if `record` is undefined. Call it only within a batch. */
-  write(name: Buffer, record: { readonly hash: number; readonly body: Uint8Array } | undefined): void {
+  /** Returns the change that writes a record, or deletes it if `record` is undefined. The next commit must write it. */
+  encode(name: Buffer, record: { readonly hash: number; readonly body: Uint8Array } | undefined): LmdbChange {
     const key = keyOf(name);
     if (record === undefined) {
-      void this.#lmdb.db.remove(key);
       this.verifier.onDeleted(key);
-      return;
+      return { key, value: undefined };
     }
     const start = HEAD_BYTES + (key === name ? 0 : 4 + name.length);
     const value = Buffer.allocUnsafe(start + record.body.length);
@@ -204,12 +208,7 @@ export class LmdbRecordStore {
     value.writeUInt32LE(checksumOf(key, value), 0);
     const isHighest = this.#highest !== undefined && key.compare(this.#highest) > 0;
     if (isHighest) this.#highest = key;
-    const { db } = this.#lmdb;
-    if (isHighest && key.length + value.length >= APPENDED_BYTES_MIN) {
-      // `put` accepts the same options as `putSync`, although its type does not say so. When given options, it returns
-      // a separate promise, which rejects if the commit fails. Ignore that, because the batch reports the same failure.
-      Promise.resolve(Reflect.apply(db.put, db, [key, value, APPEND])).catch(() => {});
-    } else void db.put(key, value);
+    return { key, value, isAppended: isHighest && key.length + value.length >= APPENDED_BYTES_MIN };
   }
 
   /**

@@ -42,7 +42,7 @@ test("random batches and ranges give the same answers as LMDB", async () => {
   }
 });
 
-test("a crash keeps an acknowledged transaction, and keeps or loses another one as a whole", async () => {
+test("a crash keeps an acknowledged transaction, and keeps or loses another one as a whole", async (t) => {
   const outcomes = new Set<string>();
   for (let seed = 1; seed <= 20; seed++) {
     const [world, disk] = [new VirtualWorld(seed), new SimLmdb()];
@@ -58,8 +58,9 @@ test("a crash keeps an acknowledged transaction, and keeps or loses another one 
     await world.run(seed);
     kill();
     await world.run(100);
-    const next = await disk.openerOf(world.hostEnv(silentLogger).env)("/objects", opened);
-    assert.ok(next.isUnclean);
+    const checker = { add() {}, compareTotals: t.mock.fn() };
+    const next = await disk.openerOf(world.hostEnv(silentLogger).env, () => checker)("/objects", opened);
+    assert.equal(checker.compareTotals.mock.callCount(), 1);
     outcomes.add(`${answer} ${[...next.db.getKeys({})].length}`);
   }
   assert.deepEqual([...outcomes].sort(), ["acknowledged 2", "open 0", "open 2"]);

@@ -6,7 +6,8 @@
  * so a crash loses the transaction, or keeps it without an acknowledgment.
  */
 import assert from "node:assert/strict";
-import type { CheckedLmdb, openCheckedLmdb } from "../../../nodehost/lmdb/index.js";
+import type { CheckedLmdb, openCheckedLmdb, RecordChecker } from "../../../nodehost/lmdb/index.js";
+import { StoreChecker } from "../../../nodehost/objects/table/store-checker.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 
 /** Longest time of each step of a commit, and of a read on another thread. */
@@ -45,19 +46,23 @@ export class SimLmdb {
   flushMs: ((bytes: number) => number) | undefined;
   readonly #files = new Map<string, DataFile>();
 
-  /** The `openCheckedLmdb` of one process. */
-  openerOf(process: Process): typeof openCheckedLmdb {
+  /** The `openCheckedLmdb` of one process. After a crash, it verifies all records first. */
+  openerOf(process: Process, createChecker = (): RecordChecker => new StoreChecker()): typeof openCheckedLmdb {
     return async (directory, read) => {
       const file = this.#files.get(directory) ?? { content: new Content(new Map()), isInUse: false };
       this.#files.set(directory, file);
-      const isUnclean = file.isInUse;
-      file.isInUse = true;
       const db = new Database(file, process, (bytes) => this.flushMs?.(bytes) ?? 0);
+      if (file.isInUse) {
+        const checker = createChecker();
+        for (const { key, value } of db.getRange({})) checker.add(key, value);
+        checker.compareTotals();
+      }
+      file.isInUse = true;
       const close = async (): Promise<void> => {
         await db.close();
         file.isInUse = false;
       };
-      const opened = { directory, file: `${directory}/data.mdb`, bytes: 0, isUnclean, close };
+      const opened = { directory, file: `${directory}/data.mdb`, bytes: 0, close };
       return await read({ ...opened, db: db as unknown as CheckedLmdb["db"] });
     };
   }
