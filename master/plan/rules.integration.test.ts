@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
+import type { ApiProbeResult } from "../detect/index.js";
 import type { MemberFacts } from "./facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "./facts/shard-facts.js";
 import { explainShard, type PlannedAction, type PlanView, runPlanningPass } from "./index.js";
@@ -37,6 +38,7 @@ function member(replicaId: ReplicaId, role: MemberFacts["role"], live: boolean):
     hostId: `h${replicaId}`,
     role,
     live,
+    supportsQuorum: live,
     lost: !live,
     eviction: undefined,
     match: 1,
@@ -133,6 +135,30 @@ test("M1: a leader's report is as old as its arrival: members that fell silent s
       `${ageMs} ms`,
     );
   }
+});
+
+test("M1: a member whose host does not report counts only while its leader has long been hearing from it", () => {
+  const world = quietWorld(5);
+  const { memberSilentMs } = world.view().config;
+  const leader = world.master().reports.leaderOf(1, () => true)?.hostId;
+  const silent = world.host(places(world).members.find((i) => `h${i}` !== leader) ?? 0);
+  const margin = (apiProbe?: ApiProbeResult): number => {
+    const view = world.view();
+    const [shard, host] = [view.db.shards.get(1), view.detector.hosts.get(silent.hostId)];
+    assert.ok(shard?.confirmed !== undefined && host !== undefined);
+    const hosts = new Map(view.detector.hosts).set(silent.hostId, { ...host, ...(apiProbe && { apiProbe }) });
+    const ctx = new PlanContext({ ...view, detector: { ...view.detector, hosts } }, view.detector.effectiveMs, 1);
+    return deriveShardFacts(ctx, shard, shard.confirmed).margin;
+  };
+  silent.linked = false;
+  world.run(2 * memberSilentMs);
+  assert.equal(margin(), 0, "the host may have died during a pause of the leader");
+  world.run(2 * memberSilentMs);
+  assert.equal(margin(), 1);
+  assert.equal(margin({ kind: "answered", dataSetId: "", replicas: new Map() }), 0, "its host does not run it");
+  world.kill(Number(silent.hostId.slice(1)));
+  world.run(memberSilentMs + 1_000);
+  assert.equal(margin(), 0);
 });
 
 test("Wiped: replaced immediately, without a timeout; the old id never restarts on the new data set", () => {

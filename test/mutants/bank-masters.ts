@@ -11,6 +11,14 @@ export const MASTERS: readonly Mutant[] = [
     tests: ["master/plan/rules.integration.test.ts"],
   },
   {
+    id: "guard-counts-unheard-member",
+    file: "master/plan/facts/member-facts.ts",
+    find: "return isHeardByLeader(scope, evidence) && timers",
+    replace: "return timers",
+    invariant: "a dead member on a silent host counts towards the quorum (M1)",
+    tests: ["master/plan/rules.integration.test.ts"],
+  },
+  {
     id: "heap-not-asked",
     file: "master/plan/costs/capacity-tracker.ts",
     find: "need === undefined || (need.peakBytes === 0 &&",

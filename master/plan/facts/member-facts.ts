@@ -2,9 +2,9 @@
  * Derives the facts about one member of a shard in three steps: its condition, whether it has caught up, and whether it
  * must be replaced.
  *
- * `live` is for safety: only members that are proven to run and to be caught up count towards a quorum. `lost` is for
- * repair: only members that will certainly not come back with their data are replaced. Most members with a problem are
- * neither live nor lost, and the planner waits.
+ * `live` and `supportsQuorum` are for safety: only members that are proven to run and to be caught up count towards a
+ * quorum. `lost` is for repair: only members that will certainly not come back with their data are replaced. Most
+ * members with a problem are neither live nor lost, and the planner waits.
  *
  * The functions named `track…` run timers (memory.ts). If a check of the shard does not call one of these functions,
  * that function's timer is reset. So the conditions around these calls are part of the rules. This code runs for every
@@ -26,6 +26,7 @@ import {
   retainCatchUpProgress,
   trackCatchUpProgress,
 } from "./progress.js";
+import { replicaFromApiProbe } from "./verdict.js";
 
 /** Why a member must leave its shard. The first reason that applies counts. */
 export type EvictionReason =
@@ -46,11 +47,13 @@ export interface MemberFacts {
   readonly hostId: HostId;
   readonly role: Role;
   readonly condition: MemberCondition;
+  /** True if the member's host reports that it runs, its leader hears from it, and it is caught up. */
+  readonly live: boolean;
   /**
-   * True if the member runs, its leader hears from it, and it is caught up. Only live members count towards a quorum
+   * True if the member is live, or lacks only the reports of its host. Only these members count towards a quorum
    * (simulator invariant M1, test/sim/system/invariants/m01-keep-quorum.ts).
    */
-  readonly live: boolean;
+  readonly supportsQuorum: boolean;
   /** True for a new member that has received its snapshot, but is not live yet because it is still restoring it. */
   readonly restoring: boolean;
   /** The member will not come back with its data. */
@@ -173,6 +176,7 @@ function describeCondition(scope: MemberFactsInput, evidence: MemberEvidence, ro
     role,
     condition,
     live: false,
+    supportsQuorum: false,
     restoring: false,
     lost: false,
     eviction: undefined,
@@ -245,7 +249,7 @@ function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefine
 
 // Step 2: the catch-up
 
-/** Sets `restoring` and `live`. */
+/** Sets `restoring`, `live` and `supportsQuorum`. */
 function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: DraftFacts): void {
   const { ctx, shard } = scope;
   const isNonVoter = facts.role === "nonVoting";
@@ -258,6 +262,25 @@ function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: 
   // non-voting member does not count as live, because it must not be promoted.
   const isUnfit = facts.restoring || (isNonVoter && isNotApplyingOrServing(facts));
   facts.live = facts.condition === "running" && caughtUp && !isUnfit;
+  facts.supportsQuorum = facts.live || (facts.condition === "silent" && trackUnreported(scope, evidence) && caughtUp);
+}
+
+/**
+ * True if the leader keeps hearing from a member whose host does not report, as when that host has lost only NATS.
+ *
+ * One report of the leader is not enough. A leader does not count its own pauses as silence, so a host that has just
+ * died can seem to be heard. And the leader of a quiesced shard hears only the member's host, so the host's own answer
+ * that it does not run the member takes precedence.
+ */
+function trackUnreported(scope: MemberFactsInput, evidence: MemberEvidence): boolean {
+  const { ctx, shard, leader } = scope;
+  const timers = ctx.memory.member(shard.shardId, evidence.replicaId);
+  // Each membership change causes a pass without a confirmed leader, which must not delay the operation's next step.
+  if (leader === undefined && ctx.current.leaderOf(shard.shardId) !== undefined) timers.keep("unreported");
+  const hasAnswered = ctx.host(evidence.hostId)?.apiProbe?.kind === "answered";
+  if (hasAnswered && replicaFromApiProbe(ctx, shard, evidence) === undefined) return false;
+  const provenMs = 2 * ctx.view.config.memberSilentMs;
+  return isHeardByLeader(scope, evidence) && timers.hasLasted("unreported", provenMs, leader?.info.term);
 }
 
 /** True if the follower is within `catchUpEntries` of the leader's commit index. */

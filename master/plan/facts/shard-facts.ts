@@ -41,7 +41,7 @@ export interface ShardFacts {
   readonly nonVoterSlots: NonVoterSlotMatchResult;
   /** The number of votes that form a quorum. */
   readonly quorum: number;
-  /** The number of votes of live members, minus the quorum. */
+  /** The number of votes of the members that support a quorum, minus the quorum. */
   readonly margin: number;
   readonly verdict: ShardAssessment;
 }
@@ -80,7 +80,7 @@ export function deriveShardFacts(ctx: PlanContext, shard: ShardRecord, membershi
     witnesses: members.filter((m) => m.role === "witness"),
     nonVoterSlots: matchNonVoterSlots(ctx, shard, membership),
     quorum,
-    margin: countVotes(membership, isAmong(members.filter((m) => m.live))) - quorum,
+    margin: countVotes(membership, isAmong(members.filter((m) => m.supportsQuorum))) - quorum,
     verdict: assessShard(ctx, { shard, leader, members, membership }),
   };
 }

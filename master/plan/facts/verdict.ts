@@ -7,8 +7,8 @@
  * block reports for much longer. Two other sources then show what is running: the masters' probes of the hosts' API
  * ports, and the members that still report.
  *
- * Invariant: no action relies on a host that does not report. So a presumed leader or quorum has only two effects: the
- * shard is not shown as failed, and a replica that is presumed to run is not abandoned, for example by a recovery.
+ * Invariant: no action relies on a presumption. So a presumed leader or quorum has only two effects: the shard is not
+ * shown as failed, and a replica that is presumed to run is not abandoned, for example by a recovery.
  */
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
 import type { RunningReplica } from "../../../shared/types/host-answer.js";

@@ -53,6 +53,7 @@ type MemberTimer =
   | "overdue"
   | "unheard"
   | "heardByLeader"
+  | "unreported"
   | "nextLeader"
   | ZombieTimer;
 type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";

@@ -1,9 +1,9 @@
 /**
  * The last check before every membership change (simulator invariant M1). It refuses a step if the live, caught-up
- * voters and witnesses are fewer than the quorum, now or in the resulting configuration. It also refuses to remove the
- * last live voter that applies entries, because witnesses hold no data. During a joint configuration, it allows only the
- * step that ends it. It uses only the shard's facts and the change,
- * so it does not depend on any other decision.
+ * voters and witnesses are fewer than the quorum, now or in the resulting configuration. For a member whose host does
+ * not report, it believes the leader (`supportsQuorum`). It also refuses to remove the last voter that is reported to
+ * apply entries, because witnesses hold no data. During a joint configuration, it allows only the step that ends it. It
+ * uses only the shard's facts and the change, so it does not depend on any other decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair } from "../../../shared/types/membership.js";
@@ -44,7 +44,7 @@ function obstacleOf(facts: ShardFacts, step: MembershipStep): QuorumGuardObstacl
   }
   const after = votingAfterStep(facts.membership, step);
   const [voters, quorum] = [totalVotes(after), quorumSize(after)];
-  const live = countVotes(after, isAmong(facts.members.filter((m) => m.live)));
+  const live = countVotes(after, isAmong(facts.members.filter((m) => m.supportsQuorum)));
   if (voters < 1) return { kind: "lastVoter" };
   if (live < quorum) return { kind: "noQuorumAfter", live, voters, quorum };
   return undefined;

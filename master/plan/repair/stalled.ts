@@ -83,7 +83,7 @@ export function planStalledMemberRestart(ctx: PlanContext, facts: ShardFacts, me
   const wait = { kind: "stalledRestart", replicaId, hostId } as const;
   if (trouble?.kind !== "stalled" || !trouble.canRestart)
     return { action: undefined, wait: { ...wait, state: "impossible" } };
-  if (!isQuorum(facts.membership, isAmong(facts.members.filter((m) => m.live && m !== member)))) {
+  if (!isQuorum(facts.membership, isAmong(facts.members.filter((m) => m.supportsQuorum && m !== member)))) {
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
   // Restart only one member at a time. Just after a restart is requested, the reports still show that member as live,

@@ -3,19 +3,26 @@
  * majority of the masters, and so many hosts that the faulty ones are no large outage.
  */
 import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
+import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { Ledger } from "./ledger.js";
+import { LAST_FIXED_SEED } from "./options.js";
 import type { SimSystem } from "./system.js";
 
 /** These alternate between `wellMs` without the fault and `illMs` with it. */
 const PERIODIC = ["crashLoop", "freezes", "flappingLink", "flappingBus"] as const;
 const STEADY = ["dead", "deaf", "mute", "noBus", "noSubscription", "slowDisk"] as const;
 const OF_HOSTS = ["crashLoop", "freezes", "thinLine", "thinLine", "crashesInCopies", "stalled", "damaged"] as const;
+/** The host loses only NATS, or only the other hosts. */
+const PARTIAL = ["noBus", "noBus", "noSubscription", "noPeers"] as const;
+const PARTIAL_STREAM = 0x9a27;
 
 export type Lasting =
   | { readonly kind: (typeof PERIODIC)[number]; readonly wellMs: number; readonly illMs: number }
   /** `deaf`: no Raft message reaches the machine. `mute`: none leaves it. */
   | { readonly kind: "dead" | "deaf" | "mute" | "noBus" | "noSubscription" | "crashesInCopies" | "stalled" }
+  /** The host reaches the masters and NATS, but no other host. */
+  | { readonly kind: "noPeers" }
   /** The replicas that the host has at first. Those that it gets later are healthy. */
   | { readonly kind: "damaged" }
   | { readonly kind: "slowDisk"; readonly rtts: number }
@@ -36,17 +43,29 @@ export interface FaultyRun {
 const SLOW_LINK_FACTOR = 1_000;
 const SETS_TRIED = 4;
 
+/** True if the fault leaves the host's replicas working, so that they count towards their quorums. */
+export function affectsOnlyBus(fault: Lasting | undefined): boolean {
+  return fault?.kind === "noBus" || fault?.kind === "noSubscription";
+}
+
+/** A third of the seeds have partial partitions. They use a stream of their own, so the others keep their histories. */
+function hasPartialFaults({ options: { seed } }: SimSystem): boolean {
+  return seed > LAST_FIXED_SEED && seededRandom(seed ^ PARTIAL_STREAM).next() < 1 / 3;
+}
+
 /** Tries a few sets of hosts, and takes the one with which the promise covers the most shards that need a repair. */
 export function drawLasting({ system, nemesis, ledger }: FaultyRun): Map<number, Lasting> {
   const { random } = system.world;
   const { hosts, masters } = system.options;
+  const isPartial = hasPartialFaults(system);
   const worthOf = (faults: LastingByMachine): number =>
     [...ledger.shards].filter((shardId) => {
       const voters = [...(ledger.newest(shardId)?.voters.values() ?? [])];
-      const faulty = voters.filter((hostId) => faults.has(system.numberOf(hostId))).length;
-      return faulty > 0 && 2 * faulty < voters.length;
+      const found = voters.flatMap((hostId) => faults.get(system.numberOf(hostId)) ?? []);
+      const faulty = found.filter((fault) => !(isPartial && affectsOnlyBus(fault))).length;
+      return faulty > 0 && 2 * faulty < voters.length && (!isPartial || faulty < found.length);
     }).length;
-  const count = 1 + Math.min(random.int(4), Math.ceil(hosts / 2) - 2);
+  const count = 1 + Math.min(random.int(4) + Number(isPartial), Math.ceil(hosts / 2) - 2);
   const sets = Array.from({ length: SETS_TRIED }, () => drawHosts(system, count, nemesis.gone));
   const [faults = new Map<number, Lasting>()] = sets.sort((a, b) => worthOf(b) - worthOf(a));
   if (random.next() < 0.5) return faults;
@@ -61,7 +80,9 @@ function drawHosts(system: SimSystem, count: number, gone: number | undefined): 
   for (const { number } of ranked.sort((a, b) => a.rank - b.rank).slice(0, count)) {
     // Beside a dead host, the other faulty ones are tried as the targets of its repairs.
     const isDead = number === gone || (count > 1 && faults.size === 0 && random.next() < 0.5);
-    faults.set(number, isDead ? { kind: "dead" } : drawFault(system, [...PERIODIC, ...STEADY, ...OF_HOSTS]));
+    const isPartial = hasPartialFaults(system) && faults.size === count - 1;
+    const kinds = isPartial ? PARTIAL : [...PERIODIC, ...STEADY, ...OF_HOSTS];
+    faults.set(number, isDead ? { kind: "dead" } : drawFault(system, kinds));
   }
   return faults;
 }
@@ -100,6 +121,7 @@ export class LastingFaults {
     this.#run.note(`machine ${number} keeps ${JSON.stringify(fault)}`);
     if ("wellMs" in fault) this.#alternate(number, fault);
     else if (fault.kind === "deaf" || fault.kind === "mute") this.#cut(number, fault.kind);
+    else if (fault.kind === "noPeers") this.#cutFromHosts(number);
     else if (fault.kind === "damaged") this.#damage(number);
     else if (fault.kind === "noSubscription") system.broker.denySubscriptions(system.busNameOf(number) ?? "");
     else if (fault.kind === "slowDisk") {
@@ -180,6 +202,13 @@ export class LastingFaults {
       if (direction === "deaf") cluster.network.block(peer, address);
       else cluster.network.block(address, peer);
     }
+    isolatedSince.set(number, world.nowMs);
+  }
+
+  #cutFromHosts(number: number): void {
+    const { cluster, hostMachines, isolatedSince, world } = this.#system;
+    const others = hostMachines.flatMap((other) => (other.number === number ? [] : other.address));
+    cluster.network.partition([cluster.machine(number).address], others);
     isolatedSince.set(number, world.nowMs);
   }
 

@@ -12,7 +12,7 @@ import { membersOf } from "../../../shared/types/membership.js";
 import type { LogEnd } from "../../../shared/types/replica-report.js";
 import { survives } from "../../kit/survival.js";
 import { type CalmSight, records } from "./calm.js";
-import type { Lasting, LastingByMachine } from "./lasting-faults.js";
+import { affectsOnlyBus, type Lasting, type LastingByMachine } from "./lasting-faults.js";
 import { textOf } from "./ledger.js";
 import type { SimSystem } from "./system.js";
 
@@ -48,6 +48,7 @@ function mustLeave(system: SimSystem, hostId: HostId, fault: Lasting): boolean {
     case "dead":
     case "deaf":
     case "mute":
+    case "noPeers":
     case "stalled":
       return true;
     case "crashLoop":
@@ -65,7 +66,10 @@ function mustLeave(system: SimSystem, hostId: HostId, fault: Lasting): boolean {
   }
 }
 
-/** True if the shard has a healthy quorum, and there are healthy hosts for all members that it should have. */
+/**
+ * True if the shard has a healthy quorum, and there are healthy hosts for all members that it should have. Members
+ * whose hosts lack only NATS count towards that quorum, provided that a voter on a healthy host can lead.
+ */
 export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: ShardId): boolean {
   const { system, ledger } = sight;
   const db = system.leader()?.master.store.view();
@@ -82,9 +86,12 @@ export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: 
     );
     return 2 * able.length > shard.bootstrap.length;
   }
-  const hasData = ([id, hostId]: readonly [ReplicaId, HostId]): boolean =>
-    isHealthy(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
-  const gone = [...membersOf(m)].filter((member) => !hasData(member)).map(([id]) => id);
+  const works = (id: ReplicaId, hostId: HostId): boolean =>
+    affectsOnlyBus(faults.get(system.numberOf(hostId)))
+      ? ledger.stats(hostId, shardId, id) !== undefined
+      : isHealthy(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
+  const gone = [...membersOf(m)].filter(([id, hostId]) => !works(id, hostId)).map(([id]) => id);
+  if (![...m.voters].some(([id, hostId]) => isHealthy(hostId) && !gone.includes(id))) return false;
   return survives(m, gone) && !missedPromotion(sight, shardId, gone) && !isBehindWitness(sight, shardId, gone);
 }
 

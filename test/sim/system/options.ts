@@ -112,7 +112,7 @@ const STREAM = 0x513a7e;
 const UNHEALTHY_HOST_STREAM = 0x51c4;
 const WITNESS_STREAM = 0x717e55;
 /** Tests rely on the histories of the seeds up to this one. */
-const LAST_FIXED_SEED = 100;
+export const LAST_FIXED_SEED = 100;
 
 /** Half of the seeds have witnesses. They are drawn from a stream of their own, so the others keep their histories. */
 export function drawWitnesses(seed: number): Partial<SystemOptions> {

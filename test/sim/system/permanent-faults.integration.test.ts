@@ -67,6 +67,19 @@ for (const kind of ["noBus", "noSubscription"] as const) {
   });
 }
 
+for (const [role, fault] of [
+  ["follower", "dead"],
+  ["follower", "noPeers"],
+  ["leader", "dead"],
+] as const) {
+  test(`a voter with the fault ${fault} is replaced, although the quorum needs a ${role} without the bus`, async () => {
+    const { voters, leader, follower, last } = await begun({ hosts: 6, shards: 4 });
+    const silent = role === "leader" ? leader : (voters().find((n) => n !== leader && n !== follower) ?? assert.fail());
+    await last([follower, { kind: fault }], [silent, { kind: "noBus" }]);
+    assert.deepEqual([voters().includes(follower), voters().includes(silent)], [false, true]);
+  });
+}
+
 test("a witness that no leader can reach is replaced beside two voters", async () => {
   const { run, system, last } = await begun({ hosts: 4, voters: 2, witnesses: 1 });
   const witnesses = () => [...(run.ledger.newest(SHARD)?.witnesses.values() ?? [])].map((id) => system.numberOf(id));
