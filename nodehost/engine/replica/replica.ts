@@ -717,6 +717,7 @@ export class Replica
     }
     for (const dropped of out.dropped) this.#tracker().drop(dropped);
     if (out.dropped.length > 0 && this.#tracker().isWaiting) this.ready();
+    this.#requests?.releaseRepeatable();
     // Use `#tracker`, which creates a tracker if there is none. A promotion can end without any open request, and the
     // tracker must still log it.
     if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker().leading.ended(out);

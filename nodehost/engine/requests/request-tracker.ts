@@ -7,7 +7,8 @@
  * too, because a master that has lost the leadership must not submit its commands again.
  *
  * While the successor of a failed leader is being elected, the requests of remote callers wait too, because no other
- * host could serve them either.
+ * host could serve them either. But their proposals in sessions that were already submitted end when this replica loses
+ * its leader (`releaseRepeatable`).
  *
  * Invariants:
  * - Only request keys with this replica id and this incarnation count as the replica's own.
@@ -131,6 +132,8 @@ export class RequestTracker implements RetainedRequestState {
   /** Nothing is submitted again before this time. */
   #resubmitMs: TimeMs = Number.NEGATIVE_INFINITY;
   #nextCheckMs: TimeMs = 0;
+  /** True if a request with `isRepeatable` may be open. */
+  #hasRepeatable = false;
 
   constructor(owner: RequestTrackerReplica, deps: TrackerPorts, counts: RetainedRequestState, meter: OverloadMeter) {
     const { nextSequence } = counts;
@@ -208,6 +211,22 @@ export class RequestTracker implements RetainedRequestState {
     const rejected = new OpError("DL_ERR_SHARD_NOT_READY", why);
     for (const request of this.proposals.open()) if (request.isRemote) request.fail("timeout", unknown);
     for (const request of this.reads.open()) if (request.isRemote) request.fail("rejected", rejected);
+  }
+
+  /**
+   * Ends the submitted proposals that their callers can repeat, if this replica has lost its leader or its own quorum.
+   * It may be cut off from its peers, and would then not learn the outcome before the timeout. A forwarded proposal may
+   * also have been lost with the connection to a leader that lives. A leader transfer ends nothing, because it loses no
+   * entry. Call this after `drop`, so that a proposal that was never appended keeps the outcome `rejected`.
+   */
+  releaseRepeatable(): void {
+    const { raft } = this.#owner;
+    if (!this.#hasRepeatable || raft.leaderId !== 0) return;
+    const nowMs = this.#deps.env.now();
+    if (raft.isChangingLeader(nowMs) && nowMs >= raft.successorExpectedMs) return;
+    this.#hasRepeatable = false;
+    const error = new OpError("DL_ERR_SHARD_NOT_READY", "the replica has lost its leader", { outcome: "unknown" });
+    for (const request of this.proposals.open()) if (request.isRepeatable) request.fail("terminated", error);
   }
 
   key(sequence: number): RequestKey {
@@ -290,6 +309,8 @@ export class RequestTracker implements RetainedRequestState {
       request.fail("rejected", new OpError("DL_ERR_NOT_LEADER", `the leadership of term ${leaderTerm} has ended`));
       return false;
     }
+    request.isRepeatable = request.isRemote && proposal.session !== undefined;
+    this.#hasRepeatable ||= request.isRepeatable;
     if (!request.awaitsTransfer && !this.#holdsRemote(request, mustWait)) return true;
     // A new leader refuses membership changes until it has committed an entry of its own term.
     const isEarly = request.kind === "configChange" && raft.leaderId !== 0 && !raft.hasCommitInTerm();

@@ -101,6 +101,8 @@ export class RequestState {
    * instead of letting it wait.
    */
   isRemote = false;
+  /** @internal True for a remote caller's proposal in a session, which the caller can safely repeat on another host. */
+  isRepeatable = false;
   /** @internal If true, the request waits for the end of a leadership transfer instead of failing. */
   awaitsTransfer = false;
   /** @internal If not 0, the proposal is appended only while this replica is the leader of this term. */
