@@ -3,19 +3,20 @@
  * its command is applied, so that all masters record the same events.
  */
 
+import { isKindOf } from "../../shared/codec/record.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { MasterCommand } from "./commands.js";
-import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
+import { OPERATOR_COMMANDS, type OperatorCommand } from "./operator-commands.js";
 import type { MasterCommandResult } from "./result.js";
-import { isKeyspaceCommand, type KeyspaceCommand } from "./state/keyspaces.js";
+import { KEYSPACE_COMMANDS, type KeyspaceCommand } from "./state/keyspaces.js";
 import {
   describeTenant,
-  isReplacementCommand,
   nameAfterReplacement,
+  REPLACEMENT_COMMANDS,
   type Replacement,
   type ReplacementCommand,
 } from "./state/replacements.js";
-import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
+import { RESTORED_KEYSPACE_COMMANDS, type RestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import { isFeatureEnabled } from "./state/supports.js";
@@ -77,8 +78,8 @@ export function eventForCommand(
   result: MasterCommandResult,
   was: StateBeforeCommand,
 ): NewEvent | undefined {
-  if (isRestoredKeyspaceCommand(command)) return restoredKeyspaceEvent(command, result, was);
-  if (isReplacementCommand(command)) return replacementEvent(command, was);
+  if (isKindOf(RESTORED_KEYSPACE_COMMANDS, command)) return restoredKeyspaceEvent(command, result, was);
+  if (isKindOf(REPLACEMENT_COMMANDS, command)) return replacementEvent(command, was);
   switch (command.kind) {
     case "registerHost":
       return hostEvent(command, was.host);
@@ -138,8 +139,9 @@ export function eventForCommand(
       return event(command.atMs, "warning", "shard.released", { subject: `shard:${command.shardId}`, text });
     }
     default:
-      if (isKeyspaceCommand(command)) return was.hadKeyspace ? undefined : keyspaceEvent(command, result, was);
-      return isOperatorCommand(command) ? operatorEvent(command) : undefined;
+      if (isKindOf(KEYSPACE_COMMANDS, command))
+        return was.hadKeyspace ? undefined : keyspaceEvent(command, result, was);
+      return isKindOf(OPERATOR_COMMANDS, command) ? operatorEvent(command) : undefined;
   }
 }
 

@@ -1,8 +1,9 @@
 /** Applies commands to host records. */
+
+import { LIST_ITEMS_MAX } from "../../shared/codec/record.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { hasValidIdLength } from "./state/check.js";
-import { LIST_ITEMS_MAX } from "./state/records.js";
 import type { MasterState } from "./state/state.js";
 import type { HostFacts, HostRecord } from "./state/types.js";
 

@@ -9,13 +9,12 @@
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { MasterCommand, MembershipToConfirm } from "./commands.js";
+import { MASTER_COMMAND_VERSION, type MasterCommand, type MembershipToConfirm } from "./commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { hasValidIdLength, isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
-import { writeShardSpec } from "./state/records.js";
 import { updateSplitOfDeletedShard } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
-import type { ReplicaLocation, ShardRecord, ShardSpec } from "./state/types.js";
+import { type ReplicaLocation, type ShardRecord, ShardSpec } from "./state/types.js";
 import { moveOperationToHistory, newOperation } from "./update-operations.js";
 
 type CreateShard = Extract<MasterCommand, { readonly kind: "createShard" }>;
@@ -107,7 +106,7 @@ function placesProblem(state: MasterState, c: CreateShard): MasterCommandResult 
 export function isSameShardSpec(a: ShardSpec, b: ShardSpec): boolean {
   const bytesOf = (spec: ShardSpec): Uint8Array => {
     const w = new ByteWriter(128);
-    writeShardSpec(w, spec, 2);
+    ShardSpec.write(w, spec, MASTER_COMMAND_VERSION);
     return w.finish();
   };
   const left = bytesOf(a);

@@ -6,21 +6,23 @@
  * The only exception is a failed assertion, which no input can cause. It stops the master before a snapshot stores the
  * wrong state, so that a corrected version can replay the log.
  */
+
 import { assert } from "../../shared/assert.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
+import { isKindOf } from "../../shared/codec/record.js";
 import { CommandVersionError, decodeMasterCommand, type MasterCommand } from "./commands.js";
 import { appendToEventLog } from "./event-retention.js";
 import { captureStateBeforeCommand, eventForCommand, eventForSplitCommand } from "./events.js";
-import { isMasterRecoveryCommand } from "./recovery-commands.js";
+import { MASTER_RECOVERY_COMMANDS } from "./recovery-commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
-import { isScrubCommand } from "./scrub-commands.js";
-import { isShardLifecycleCommand } from "./shard-commands.js";
+import { SCRUB_COMMANDS } from "./scrub-commands.js";
+import { SHARD_LIFECYCLE_COMMANDS } from "./shard-commands.js";
 import { applyBackupCommand } from "./state/backups.js";
 import { isReplicaId, truncateCommandText } from "./state/check.js";
-import { isKeyspaceCommand } from "./state/keyspaces.js";
-import { isReplacementCommand } from "./state/replacements.js";
-import { isRestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
-import { isSplitCommand } from "./state/splits.js";
+import { KEYSPACE_COMMANDS } from "./state/keyspaces.js";
+import { REPLACEMENT_COMMANDS } from "./state/replacements.js";
+import { RESTORED_KEYSPACE_COMMANDS } from "./state/restored-keyspaces.js";
+import { SPLIT_COMMANDS } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
 import { applyKeyspaceCommand } from "./update-keyspaces.js";
@@ -61,7 +63,9 @@ export function applyMasterCommand(state: MasterState, command: MasterCommand): 
   assert(state.featureLevel >= featureLevel, "the feature level never decreases");
   assert(state.confirmedLineage >= confirmedLineage, "the confirmed lineage never decreases");
   if (result.code !== "ok") return result;
-  const event = isSplitCommand(command) ? eventForSplitCommand(command, state) : eventForCommand(command, result, was);
+  const event = isKindOf(SPLIT_COMMANDS, command)
+    ? eventForSplitCommand(command, state)
+    : eventForCommand(command, result, was);
   if (event !== undefined) appendEvent(state, { kind: "appendEvent", ...event });
   return result;
 }
@@ -147,13 +151,13 @@ type GroupCommand = Parameters<
 >[1];
 
 function dispatchToGroup(state: MasterState, command: GroupCommand): MasterCommandResult {
-  if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
-  if (isRestoredKeyspaceCommand(command)) return applyRestoredKeyspaceCommand(state, command);
-  if (isReplacementCommand(command)) return applyReplacementCommand(state, command);
-  if (isSplitCommand(command)) return applySplitCommand(state, command);
-  if (isScrubCommand(command)) return applyScrubCommand(state, command);
-  if (isShardLifecycleCommand(command)) return applyShardLifecycleCommand(state, command);
-  return isMasterRecoveryCommand(command)
+  if (isKindOf(KEYSPACE_COMMANDS, command)) return applyKeyspaceCommand(state, command);
+  if (isKindOf(RESTORED_KEYSPACE_COMMANDS, command)) return applyRestoredKeyspaceCommand(state, command);
+  if (isKindOf(REPLACEMENT_COMMANDS, command)) return applyReplacementCommand(state, command);
+  if (isKindOf(SPLIT_COMMANDS, command)) return applySplitCommand(state, command);
+  if (isKindOf(SCRUB_COMMANDS, command)) return applyScrubCommand(state, command);
+  if (isKindOf(SHARD_LIFECYCLE_COMMANDS, command)) return applyShardLifecycleCommand(state, command);
+  return isKindOf(MASTER_RECOVERY_COMMANDS, command)
     ? applyMasterRecoveryCommand(state, command)
     : applyOperatorCommand(state, command);
 }

@@ -198,6 +198,13 @@ export class ByteReader {
     return u32At(this.#bytes, this.#take(4));
   }
 
+  /** Reads the next u32 only if it equals `mark`, and returns whether it did. */
+  skipMark(mark: number): boolean {
+    const isMark = this.remaining >= 4 && u32At(this.#bytes, this.#offset) === mark;
+    if (isMark) this.#offset += 4;
+    return isMark;
+  }
+
   /** Reads a u64 that must be a safe integer. */
   u64(): number {
     return u64At(this.#bytes, this.#take(8));

@@ -5,43 +5,58 @@
  *
  * Invariant: if a former leading master finishes its backup late, that does not hide the result of a newer backup.
  */
-import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+
+import {
+  bool,
+  converted,
+  type Infer,
+  type InferKinds,
+  orUndefined,
+  record,
+  text,
+  u64,
+} from "../../../shared/codec/record.js";
 import { truncateCommandText } from "./check.js";
 
+const TruncatedText = converted(text, (stored) => stored, truncateCommandText);
+
 /** One full backup, running or ended, as shard 0 records it. */
-export interface BackupRecord {
-  readonly id: string;
+export const BackupRecord = record({
+  id: TruncatedText,
   /** Replica id of the master that made the backup. */
-  readonly masterId: number;
+  masterId: u64,
   /** The directory to which the backup was written; "" if it was downloaded instead. */
-  readonly directory: string;
-  readonly startedAtMs: number;
+  directory: TruncatedText,
+  startedAtMs: u64,
   /** 0 while the backup is running. */
-  readonly endedAtMs: number;
+  endedAtMs: u64,
   /** Why the backup is incomplete. Empty if the backup is complete or still running. */
-  readonly error: string;
-}
+  error: TruncatedText,
+});
+export type BackupRecord = Infer<typeof BackupRecord>;
 
 /** How far the masters have worked through the schedule of automatic backups. */
-export interface BackupScheduleProgress {
+export const BackupScheduleProgress = record({
   /**
    * The schedule has been handled up to this time, so no backup is due for this or an earlier time. 0 if no master has
    * had a schedule.
    */
-  readonly doneUntilMs: number;
+  doneUntilMs: u64,
   /** True if a master has begun the backup for the first scheduled time after `doneUntilMs`. */
-  readonly isBegun: boolean;
-}
+  isBegun: bool,
+});
+export type BackupScheduleProgress = Infer<typeof BackupScheduleProgress>;
 
-export interface BackupHistory {
-  readonly running: BackupRecord | undefined;
+export const BackupHistory = record({
+  running: orUndefined(BackupRecord),
   /** The last backup that has ended, complete or not. */
-  readonly last: BackupRecord | undefined;
-  readonly lastComplete: BackupRecord | undefined;
+  last: orUndefined(BackupRecord),
+  lastComplete: orUndefined(BackupRecord),
   /** The time at which the last failed backup ended; 0 if no backup has failed. */
-  readonly failedAtMs: number;
-  readonly schedule: BackupScheduleProgress;
-}
+  failedAtMs: u64,
+  schedule: BackupScheduleProgress,
+});
+export type BackupHistory = Infer<typeof BackupHistory>;
 
 /** The backup history of a deployment that has never made or scheduled a backup. */
 export const NO_BACKUPS: BackupHistory = {
@@ -52,13 +67,11 @@ export const NO_BACKUPS: BackupHistory = {
   schedule: { doneUntilMs: 0, isBegun: false },
 };
 
-export type BackupCommand =
-  | { readonly kind: "recordBackup"; readonly backup: BackupRecord }
-  | { readonly kind: "setBackupSchedule"; readonly schedule: BackupScheduleProgress };
-
-export function isBackupCommand(c: { readonly kind: string }): c is BackupCommand {
-  return Object.hasOwn(BACKUP_COMMAND_READERS, c.kind);
-}
+export const BACKUP_COMMANDS = {
+  recordBackup: record({ backup: BackupRecord }),
+  setBackupSchedule: record({ schedule: BackupScheduleProgress }),
+};
+export type BackupCommand = InferKinds<typeof BACKUP_COMMANDS>;
 
 export function applyBackupCommand(history: BackupHistory, c: BackupCommand): BackupHistory {
   if (c.kind === "setBackupSchedule") return { ...history, schedule: c.schedule };
@@ -100,67 +113,4 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
 function failedAtOf(last: BackupRecord | undefined, lastComplete: BackupRecord | undefined, beforeMs: number): number {
   const completeAtMs = lastComplete?.endedAtMs ?? 0;
   return last?.error ? Math.max(last.endedAtMs, completeAtMs + 1) : Math.min(beforeMs, completeAtMs);
-}
-
-export function writeBackupCommand(w: ByteWriter, c: BackupCommand): void {
-  if (c.kind === "recordBackup") writeBackup(w, c.backup);
-  else writeSchedule(w, c.schedule);
-}
-
-type Readers = {
-  readonly [K in BackupCommand["kind"]]: (r: ByteReader) => Extract<BackupCommand, { readonly kind: K }>;
-};
-
-/** The decoder for each kind of backup command. */
-export const BACKUP_COMMAND_READERS: Readers = {
-  recordBackup: (r) => ({ kind: "recordBackup", backup: readBackup(r) }),
-  setBackupSchedule: (r) => ({ kind: "setBackupSchedule", schedule: readSchedule(r) }),
-};
-
-export function writeBackupHistory(w: ByteWriter, history: BackupHistory): void {
-  for (const backup of [history.running, history.last, history.lastComplete]) {
-    w.u8(backup === undefined ? 0 : 1);
-    if (backup !== undefined) writeBackup(w, backup);
-  }
-  writeSchedule(w.u64(history.failedAtMs), history.schedule);
-}
-
-export function readBackupHistory(r: ByteReader): BackupHistory {
-  const optional = (): BackupRecord | undefined => (r.bool() ? readBackup(r) : undefined);
-  return {
-    running: optional(),
-    last: optional(),
-    lastComplete: optional(),
-    failedAtMs: r.u64(),
-    schedule: readSchedule(r),
-  };
-}
-
-function writeBackup(w: ByteWriter, b: BackupRecord): void {
-  w.text(truncateCommandText(b.id))
-    .u64(b.masterId)
-    .text(truncateCommandText(b.directory))
-    .u64(b.startedAtMs)
-    .u64(b.endedAtMs)
-    .text(truncateCommandText(b.error));
-}
-
-/** Do not reorder the fields: they are evaluated from left to right, and each field reads the next bytes. */
-function readBackup(r: ByteReader): BackupRecord {
-  return {
-    id: r.text(),
-    masterId: r.u64(),
-    directory: r.text(),
-    startedAtMs: r.u64(),
-    endedAtMs: r.u64(),
-    error: r.text(),
-  };
-}
-
-function writeSchedule(w: ByteWriter, { doneUntilMs, isBegun }: BackupScheduleProgress): void {
-  w.u64(doneUntilMs).u8(isBegun ? 1 : 0);
-}
-
-function readSchedule(r: ByteReader): BackupScheduleProgress {
-  return { doneUntilMs: r.u64(), isBegun: r.bool() };
 }

@@ -6,29 +6,21 @@
  * - `requestedReplacement`: an operator has asked for a master at another address
  *   (master/members/requested-master-replacer.ts).
  */
-import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
-import type { ReplicaId } from "../../../shared/types/ids.js";
+import { type Infer, record, text, u64 } from "../../../shared/codec/record.js";
 
 /** The record of a replacement of one master by another. */
-export interface MasterReplacement {
+export const MasterReplacement = record({
   /** The address of the new master. */
-  readonly raftAddress: string;
+  raftAddress: text,
   /** The member that is replaced. */
-  readonly oldId: ReplicaId;
+  oldId: u64,
   /**
    * The id for the new master: the next unused replica id at the time when the replacement began. The replacement of a
    * master without data is over as soon as this id is used, that is, once a current or former member has it. That holds
    * even if the id went to a master at another address.
    */
-  readonly newId: ReplicaId;
+  newId: u64,
   /** The lineage of shard 0 when the replacement began. A recovery of shard 0 ends the replacement. */
-  readonly lineage: number;
-}
-
-export function writeMasterReplacement(w: ByteWriter, { raftAddress, oldId, newId, lineage }: MasterReplacement): void {
-  w.text(raftAddress).u64(oldId).u64(newId).u64(lineage);
-}
-
-export function readMasterReplacement(r: ByteReader): MasterReplacement {
-  return { raftAddress: r.text(), oldId: r.u64(), newId: r.u64(), lineage: r.u64() };
-}
+  lineage: u64,
+});
+export type MasterReplacement = Infer<typeof MasterReplacement>;

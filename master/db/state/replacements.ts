@@ -10,49 +10,41 @@
  * - The new shards run no timers, messages, effects or `whileLeader` before the name has moved.
  * - No stage deletes data. A record in the stage `done` stays until its old shards are deleted.
  */
-import { type ByteReader, type ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
+
+import { bool, type Infer, type InferKinds, list, oneOf, record, text, u64 } from "../../../shared/codec/record.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
-import { readList, writeList } from "./records.js";
 import { isShardOfUnfinishedRestore } from "./restored-keyspaces.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
-/** A stage's index in this list is its number on disk. */
-const STAGES = ["sealing", "activating", "done", "abandoned"] as const;
+const STAGES = ["sealing", "activating", "done"] as const;
 /** Leaves space for the suffixes of the copy's name and the old name. */
 const NAME_PREFIX_MAX = 90;
 
 /** A shard or keyspace, by its name. Shards and keyspaces have separate names. */
-export interface TenantName {
-  readonly name: string;
-  readonly isKeyspace: boolean;
-}
+export const TenantName = record({ name: text, isKeyspace: bool });
+export type TenantName = Infer<typeof TenantName>;
+
+const NewReplacement = record({
+  ...TenantName.fields,
+  /** Identifies the backup, and which part of it is restored. */
+  source: text,
+  oldShardIds: list(u64),
+  newShardIds: list(u64),
+});
 
 /** What shard 0 stores about a replacement. Its key is the id of the first new shard. */
-export interface Replacement extends TenantName {
-  readonly stage: Exclude<(typeof STAGES)[number], "abandoned">;
-  /** Identifies the backup, and which part of it is restored. */
-  readonly source: string;
-  readonly oldShardIds: readonly ShardId[];
-  readonly newShardIds: readonly ShardId[];
-}
+export const Replacement = record({ stage: oneOf(STAGES), ...NewReplacement.fields });
+export type Replacement = Infer<typeof Replacement>;
 
 /** The commands of shard 0 for replacements. They need feature level 11. */
-export type ReplacementCommand =
-  | {
-      readonly kind: "beginReplacement";
-      readonly replacement: Omit<Replacement, "stage">;
-      readonly reason: string;
-      readonly atMs: number;
-    }
+export const REPLACEMENT_COMMANDS = {
+  beginReplacement: record({ reason: text, replacement: NewReplacement, atMs: u64 }),
   /** `abandoned` removes a record in the stage `sealing`, whose old or new shards were deleted or renamed. */
-  | {
-      readonly kind: "advanceReplacement";
-      readonly copyShardId: ShardId;
-      readonly to: (typeof STAGES)[number];
-      readonly atMs: number;
-    };
+  advanceReplacement: record({ copyShardId: u64, to: oneOf([...STAGES, "abandoned"]), atMs: u64 }),
+};
+export type ReplacementCommand = InferKinds<typeof REPLACEMENT_COMMANDS>;
 
 interface Tenants {
   readonly shards: ReadonlyTable<ShardId, ShardRecord>;
@@ -142,50 +134,3 @@ export function findReplacementThatSealed(db: Replacements, shardId: ShardId): R
 export function copyShardIdOf({ newShardIds }: Pick<Replacement, "newShardIds">): ShardId {
   return newShardIds[0] ?? 0;
 }
-
-function writeParts(w: ByteWriter, r: Omit<Replacement, "stage">): void {
-  w.text(r.name)
-    .u8(r.isKeyspace ? 1 : 0)
-    .text(r.source);
-  for (const shardIds of [r.oldShardIds, r.newShardIds]) writeList(w, shardIds, (to, shardId) => to.u64(shardId));
-}
-
-function readParts(r: ByteReader): Omit<Replacement, "stage"> {
-  const readIds = (): ShardId[] => [...readList(r, (from) => from.u64())];
-  return { name: r.text(), isKeyspace: r.bool(), source: r.text(), oldShardIds: readIds(), newShardIds: readIds() };
-}
-
-function readStage(r: ByteReader): (typeof STAGES)[number] {
-  const number = r.u8();
-  const stage = STAGES[number];
-  if (stage === undefined) throw new MalformedError(`stage ${number} of a replacement`);
-  return stage;
-}
-
-export function writeReplacement(w: ByteWriter, replacement: Replacement): void {
-  writeParts(w.u8(STAGES.indexOf(replacement.stage)), replacement);
-}
-
-export function readReplacement(r: ByteReader): Replacement {
-  const stage = readStage(r);
-  if (stage === "abandoned") throw new MalformedError("an abandoned replacement has no record");
-  return { ...readParts(r), stage };
-}
-
-export function isReplacementCommand(c: { readonly kind: string }): c is ReplacementCommand {
-  return Object.hasOwn(REPLACEMENT_COMMAND_READERS, c.kind);
-}
-
-export function writeReplacementCommand(w: ByteWriter, c: ReplacementCommand): void {
-  if (c.kind === "beginReplacement") writeParts(w.text(c.reason), c.replacement);
-  else w.u64(c.copyShardId).u8(STAGES.indexOf(c.to));
-  w.u64(c.atMs);
-}
-
-/** The decoder for each kind of command. The order of the fields is the order of the bytes. */
-export const REPLACEMENT_COMMAND_READERS: Readonly<
-  Record<ReplacementCommand["kind"], (r: ByteReader) => ReplacementCommand>
-> = {
-  beginReplacement: (r) => ({ kind: "beginReplacement", reason: r.text(), replacement: readParts(r), atMs: r.u64() }),
-  advanceReplacement: (r) => ({ kind: "advanceReplacement", copyShardId: r.u64(), to: readStage(r), atMs: r.u64() }),
-};

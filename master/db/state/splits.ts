@@ -10,17 +10,23 @@
  * after it. A published split is never aborted. A keyspace has at most one open split, that is, a split whose stage is
  * neither "done" nor "undone".
  */
-import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
-import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
-import type { Index, ShardId } from "../../../shared/types/ids.js";
-import type { Membership } from "../../../shared/types/membership.js";
-import type { ChildSlots } from "../../../shared/types/split.js";
-import { readEnumValue, readList, readReplicaLocation, writeList, writeReplicaLocation } from "./records.js";
-import type { ReadonlyTable } from "./table.js";
-import type { ReplicaLocation, ShardRecord } from "./types.js";
 
-/** A stage's index in this list is its number on disk, so new stages must be appended. */
-const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
+import {
+  bool,
+  type Codec,
+  type Infer,
+  type InferKinds,
+  list,
+  oneOf,
+  record,
+  text,
+  u32,
+  u64,
+} from "../../../shared/codec/record.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { MembershipCodec } from "./records.js";
+import type { ReadonlyTable } from "./table.js";
+import { ReplicaLocation, type ShardRecord } from "./types.js";
 
 /**
  * How far the split of a shard has got:
@@ -30,107 +36,108 @@ const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
  * - aborted: the split was given up before its publication.
  * - undone: the parent has acted on the abort, and accepts commands again.
  */
-export type SplitStage = (typeof STAGES)[number];
+export const SplitStage = oneOf(["preparing", "published", "done", "aborted", "undone"]);
+export type SplitStage = Infer<typeof SplitStage>;
+
+/** A range of slots. Both ends are inclusive. Every object key maps to one slot. */
+export const SlotBounds = record({ firstSlot: u32, lastSlot: u32 });
+export type SlotBounds = Infer<typeof SlotBounds>;
+
+/** One of the two new shards of a split, with the slots that it takes over from the parent. */
+export const SplitChild = record({
+  shardId: u64,
+  ...SlotBounds.fields,
+  /** The membership of the parent, with new replica ids. */
+  membership: MembershipCodec,
+  places: list(ReplicaLocation),
+});
+export type SplitChild = Infer<typeof SplitChild>;
 
 /** The last split of a shard. The record is kept for as long as the shard or one of its descendants exists. */
-export interface SplitRecord {
+export const SplitRecord = record({
   /** The parent: the shard that is split. */
-  readonly shardId: ShardId;
+  shardId: u64,
   /** The id of the split, which is also the id of its operation. */
-  readonly splitId: number;
+  splitId: u64,
   /** "" if the keyspace was deleted without its shards. */
-  readonly keyspace: string;
-  readonly stage: SplitStage;
+  keyspace: text,
+  stage: SplitStage,
   /** The two new shards, in the order of their slots. */
-  readonly children: readonly SplitChild[];
+  children: list(SplitChild),
   /**
    * The split is aborted unless it is published within this time. Publishing gives the parent's slots to the children.
    */
-  readonly pauseMaxMs: number;
-  readonly begunAtMs: number;
+  pauseMaxMs: u64,
+  begunAtMs: u64,
   /** Time of the last change of `stage`. */
-  readonly changedAtMs: number;
-}
+  changedAtMs: u64,
+});
+export type SplitRecord = Infer<typeof SplitRecord>;
 
-/** A range of slots. Both ends are inclusive. Every object key maps to one slot. */
-export interface SlotBounds {
-  readonly firstSlot: number;
-  readonly lastSlot: number;
-}
-
-/** One of the two new shards of a split, with the slots that it takes over from the parent. */
-export interface SplitChild extends SlotBounds {
-  readonly shardId: ShardId;
-  /** The membership of the parent, with new replica ids. */
-  readonly membership: Membership;
-  readonly places: readonly ReplicaLocation[];
-}
+const WantedShards: Codec<number | "auto"> = {
+  write: (w, wanted) => (wanted === "auto" ? w.u8(1) : w.u8(0).u64(wanted)),
+  read: (r) => (r.bool() ? "auto" : r.u64()),
+};
 
 /** How a keyspace grows. */
-export interface KeyspaceGrowth {
+export const KeyspaceGrowth = record({
   /**
    * The keyspace's initial number of shards. A repeated request to create the keyspace is compared with this number.
    */
-  readonly createdShards: number;
-  readonly wasCreatedAuto: boolean;
+  createdShards: u64,
+  wasCreatedAuto: bool,
   /** The masters split shards until the keyspace has this many. With 0, shards are split only on an admin request. */
-  readonly wanted: number | "auto";
+  wanted: WantedShards,
   /** True if the operator has accepted that shards may pause for a long time while they are split to reach `wanted`. */
-  readonly allowsPause: boolean;
+  allowsPause: bool,
   /** Number of splits that were aborted since the last published split. */
-  readonly failures: number;
+  failures: u64,
   /** The time at which the last of those splits was aborted. */
-  readonly failedAtMs: number;
-}
+  failedAtMs: u64,
+});
+export type KeyspaceGrowth = Infer<typeof KeyspaceGrowth>;
 
-export type SplitCommand =
+export const SPLIT_COMMANDS = {
   /** Opens the split's operation. The ids of the split and the children are assigned when the command is applied. */
-  | {
-      readonly kind: "beginSplit";
-      readonly shardId: ShardId;
-      /** The first slot of the second child. */
-      readonly atSlot: number;
-      /**
-       * `lineage` and `cci` (the config change index) identify the membership for which the split was planned. That
-       * membership is the shard's confirmed membership, as recorded in shard 0.
-       */
-      readonly lineage: number;
-      readonly cci: Index;
-      /**
-       * The id of the last split that the shard reports. The new split gets a higher id, even if the masters were
-       * restored from a backup and do not know that split.
-       */
-      readonly afterSplitId: number;
-      readonly pauseMaxMs: number;
-      readonly reason: string;
-      readonly atMs: number;
-    }
+  beginSplit: record({
+    shardId: u64,
+    /** The first slot of the second child. */
+    atSlot: u32,
+    /**
+     * `lineage` and `cci` (the config change index) identify the membership for which the split was planned. That
+     * membership is the shard's confirmed membership, as recorded in shard 0.
+     */
+    lineage: u64,
+    cci: u64,
+    /**
+     * The id of the last split that the shard reports. The new split gets a higher id, even if the masters were
+     * restored from a backup and do not know that split.
+     */
+    afterSplitId: u64,
+    pauseMaxMs: u64,
+    reason: text,
+    atMs: u64,
+  }),
   /** Gives the slots to the children. */
-  | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
+  publishSplit: record({ shardId: u64, splitId: u64, atMs: u64 }),
   /**
    * Ends a published or aborted split, once the shards have acted on that decision (see `SplitStage`). By then, none of
    * them is still paused ("frozen") for the split.
    */
-  | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
+  endSplit: record({ shardId: u64, splitId: u64, atMs: u64 }),
   /**
    * Records a split that is reported by a retired shard but is unknown to shard 0. This happens, for example, if shard
    * 0 was restored from an older backup. Until this command is applied, the children are treated as ordinary shards.
    */
-  | {
-      readonly kind: "adoptSplit";
-      readonly shardId: ShardId;
-      readonly splitId: number;
-      readonly children: readonly ChildSlots[];
-      readonly atMs: number;
-    }
-  | {
-      readonly kind: "setWantedShards";
-      readonly keyspace: string;
-      readonly wanted: KeyspaceGrowth["wanted"];
-      readonly allowsPause: boolean;
-      readonly reason: string;
-      readonly atMs: number;
-    };
+  adoptSplit: record({
+    shardId: u64,
+    splitId: u64,
+    children: list(record({ shardId: u64, firstSlot: u32 })),
+    atMs: u64,
+  }),
+  setWantedShards: record({ keyspace: text, wanted: WantedShards, allowsPause: bool, reason: text, atMs: u64 }),
+};
+export type SplitCommand = InferKinds<typeof SPLIT_COMMANDS>;
 
 type Splits = { readonly splits: ReadonlyTable<ShardId, SplitRecord> };
 
@@ -172,109 +179,3 @@ export function retiredShardsOf(
 export function parentSlotBoundsOf({ children }: SplitRecord): SlotBounds {
   return { firstSlot: children[0]?.firstSlot ?? 0, lastSlot: children.at(-1)?.lastSlot ?? 0 };
 }
-
-export function writeSplitRecord(w: ByteWriter, s: SplitRecord): void {
-  w.u64(s.shardId).u64(s.splitId).text(s.keyspace).u8(STAGES.indexOf(s.stage));
-  writeList(w, s.children, (to, child) => {
-    writeMembership(to.u64(child.shardId).u32(child.firstSlot).u32(child.lastSlot), child.membership);
-    writeList(to, child.places, writeReplicaLocation);
-  });
-  w.u64(s.pauseMaxMs).u64(s.begunAtMs).u64(s.changedAtMs);
-}
-
-export function readSplitRecord(r: ByteReader): SplitRecord {
-  return {
-    shardId: r.u64(),
-    splitId: r.u64(),
-    keyspace: r.text(),
-    stage: readEnumValue(r, STAGES),
-    children: readList(r, (from) => ({
-      shardId: from.u64(),
-      firstSlot: from.u32(),
-      lastSlot: from.u32(),
-      membership: readMembership(from),
-      places: readList(from, readReplicaLocation),
-    })),
-    pauseMaxMs: r.u64(),
-    begunAtMs: r.u64(),
-    changedAtMs: r.u64(),
-  };
-}
-
-export function writeKeyspaceGrowth(w: ByteWriter, g: KeyspaceGrowth): void {
-  writeWanted(w.u64(g.createdShards).u8(g.wasCreatedAuto ? 1 : 0), g)
-    .u64(g.failures)
-    .u64(g.failedAtMs);
-}
-
-export function readKeyspaceGrowth(r: ByteReader): KeyspaceGrowth {
-  return {
-    createdShards: r.u64(),
-    wasCreatedAuto: r.bool(),
-    wanted: readWanted(r),
-    allowsPause: r.bool(),
-    failures: r.u64(),
-    failedAtMs: r.u64(),
-  };
-}
-
-function writeWanted(
-  w: ByteWriter,
-  { wanted, allowsPause }: Pick<KeyspaceGrowth, "wanted" | "allowsPause">,
-): ByteWriter {
-  return (wanted === "auto" ? w.u8(1) : w.u8(0).u64(wanted)).u8(allowsPause ? 1 : 0);
-}
-
-function readWanted(r: ByteReader): KeyspaceGrowth["wanted"] {
-  return r.bool() ? "auto" : r.u64();
-}
-
-export function isSplitCommand(c: { readonly kind: string }): c is SplitCommand {
-  return Object.hasOwn(SPLIT_COMMAND_READERS, c.kind);
-}
-
-export function writeSplitCommand(w: ByteWriter, c: SplitCommand): void {
-  if (c.kind === "beginSplit") {
-    w.u64(c.shardId).u32(c.atSlot).u64(c.lineage).u64(c.cci).u64(c.afterSplitId).u64(c.pauseMaxMs).text(c.reason);
-  } else if (c.kind === "setWantedShards") writeWanted(w.text(c.keyspace), c).text(c.reason);
-  else w.u64(c.shardId).u64(c.splitId);
-  if (c.kind === "adoptSplit") writeList(w, c.children, (to, child) => to.u64(child.shardId).u32(child.firstSlot));
-  w.u64(c.atMs);
-}
-
-type Readers = { readonly [K in SplitCommand["kind"]]: (r: ByteReader) => Extract<SplitCommand, { readonly kind: K }> };
-
-/**
- * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
- * the order of the bytes.
- */
-export const SPLIT_COMMAND_READERS: Readers = {
-  beginSplit: (r) => ({
-    kind: "beginSplit",
-    shardId: r.u64(),
-    atSlot: r.u32(),
-    lineage: r.u64(),
-    cci: r.u64(),
-    afterSplitId: r.u64(),
-    pauseMaxMs: r.u64(),
-    reason: r.text(),
-    atMs: r.u64(),
-  }),
-  publishSplit: (r) => ({ kind: "publishSplit", shardId: r.u64(), splitId: r.u64(), atMs: r.u64() }),
-  endSplit: (r) => ({ kind: "endSplit", shardId: r.u64(), splitId: r.u64(), atMs: r.u64() }),
-  adoptSplit: (r) => ({
-    kind: "adoptSplit",
-    shardId: r.u64(),
-    splitId: r.u64(),
-    children: readList(r, (from) => ({ shardId: from.u64(), firstSlot: from.u32() })),
-    atMs: r.u64(),
-  }),
-  setWantedShards: (r) => ({
-    kind: "setWantedShards",
-    keyspace: r.text(),
-    wanted: readWanted(r),
-    allowsPause: r.bool(),
-    reason: r.text(),
-    atMs: r.u64(),
-  }),
-};

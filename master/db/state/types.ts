@@ -2,149 +2,184 @@
  * Records of shard 0: hosts, shards, operations, events, limits. They are immutable; a change replaces the record.
  * Volatile data, such as heartbeats, leaders and load, is in master/detect.
  *
+ * Each declaration is also the record's encoding in commands and snapshots (shared/codec/record.ts), so the order of its
+ * fields must not change. Entries without a defined order are sorted, so that equal states have equal bytes.
+ *
  * Fields named `…AtMs` and `…UntilMs` are wall-clock times in milliseconds. The proposing master sets them, mostly for
  * display. Only `maintenanceUntilMs`, `holdUntilMs`, and the age of quarantines and finished moves affect decisions.
  */
-import type { ReplicaSettings } from "../../../shared/types/host-request.js";
-import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import type { Membership } from "../../../shared/types/membership.js";
-import type { ShardLimits } from "../../../shared/types/shard-limits.js";
+
+import {
+  bool,
+  type Codec,
+  constant,
+  type Infer,
+  list,
+  oneOf,
+  optional,
+  orUndefined,
+  record,
+  sinceVersion,
+  storedApart,
+  text,
+  u64,
+} from "../../../shared/codec/record.js";
+import { DataSets, Labels, MarkedLimits, MembershipCodec, Settings } from "./records.js";
 
 /** The properties that a host reports about itself. They are committed to shard 0 when they change. */
-export interface HostFacts {
-  readonly hostId: HostId;
-  readonly raftAddress: string;
-  readonly apiAddress: string;
-  readonly region: string;
-  readonly labels: Readonly<Record<string, string>>;
-  /** The label that a shard's rules must name to get a replica on this host, such as `pool=big`. From level 11. */
-  readonly reserved?: string | undefined;
-  readonly apps: readonly string[];
+export const HostFacts = record({
+  hostId: text,
+  raftAddress: text,
+  apiAddress: text,
+  region: text,
+  labels: Labels,
+  apps: list(text),
   /** The highest committed incarnation on the current data set. */
-  readonly incarnation: Incarnation;
-  readonly dataSetId: DataSetId;
-}
+  incarnation: record({ counter: u64, nonce: text }),
+  dataSetId: text,
+  /** The label that a shard's rules must name to get a replica on this host, such as `pool=big`. From level 11. */
+  reserved: sinceVersion<string | undefined>(2, text),
+});
+export type HostFacts = Infer<typeof HostFacts>;
 
 /**
  * What shard 0 stores about a host: the properties that the host reports, and what operators and masters have decided.
  */
-export interface HostRecord extends HostFacts {
+export const HostRecord = record({
+  ...HostFacts.fields,
+  reserved: storedApart<string | undefined>(),
   /** Earlier data sets of this host, newest last. A report from one of them is stale, and is refused. */
-  readonly pastDataSets: readonly DataSetId[];
+  pastDataSets: list(text),
   /** End of the maintenance, during which the host's replicas are not replaced; 0 = not in maintenance. */
-  readonly maintenanceUntilMs: number;
-  readonly maintenanceReason: string;
+  maintenanceUntilMs: u64,
+  maintenanceReason: text,
   /** All replicas must leave this host. */
-  readonly draining: boolean;
+  draining: bool,
+  /** The host is removed forever. Its id cannot be used again. */
+  removed: bool,
+  /** The host may get replicas. */
+  admitted: bool,
+  registeredAtMs: u64,
   /** The time at which the draining started; 0 if the host is not draining. */
-  readonly drainingAtMs: number;
+  drainingAtMs: u64,
   /** The host's number of replicas when the draining started. */
-  readonly drainingFrom: number;
+  drainingFrom: u64,
   /**
    * The time at which the host was declared lost, by an operator during a large outage or by the masters after a long
    * silence. 0 if it is not declared lost. The time is reset when the host reports again.
    */
-  readonly acknowledgedAtMs: number;
-  /** The host is removed forever. Its id cannot be used again. */
-  readonly removed: boolean;
-  /** The host may get replicas. */
-  readonly admitted: boolean;
-  readonly registeredAtMs: number;
-}
+  acknowledgedAtMs: u64,
+});
+export type HostRecord = Infer<typeof HostRecord>;
 
 /** The wanted state of a shard, as set by operators. */
-export interface ShardSpec {
-  readonly name: string;
-  readonly app: string;
-  readonly voters: number;
-  readonly nonVotings: number;
+export const ShardSpec = record({
+  name: text,
+  app: text,
+  voters: u64,
+  nonVotings: u64,
+  /** Only hosts of this region may hold replicas; empty = any. */
+  region: text,
+  settings: Settings,
   /**
    * The number of witnesses, which vote but hold no data. Manually added witnesses count towards this number, but the
    * masters never remove them.
    */
-  readonly witnesses: number;
-  /** Placement rules as text, see master/plan/costs/placement-rules.ts. */
-  readonly placement: readonly string[];
-  readonly settings: ReplicaSettings;
-  /** Only hosts of this region may hold replicas; empty = any. */
-  readonly region: string;
+  witnesses: u64,
   /** Absent without limits. The shards of a keyspace have none of their own (shard-limits.ts). */
-  readonly limits?: ShardLimits;
-}
+  limits: optional(MarkedLimits),
+  /** Placement rules as text, see master/plan/costs/placement-rules.ts. */
+  placement: list(text),
+});
+export type ShardSpec = Infer<typeof ShardSpec>;
+
+const ShardSpecV1: Codec<ShardSpec> = record({
+  ...ShardSpec.fields,
+  witnesses: constant(0),
+  limits: optional<never>(constant(undefined)),
+  placement: constant([]),
+});
+
+/** The spec in `createShard` and `updateSpec`, whose version 1 has no witnesses, limits or placement rules. */
+export const VersionedShardSpec: Codec<ShardSpec> = {
+  write: (w, spec, version) => (version === 1 ? ShardSpecV1 : ShardSpec).write(w, spec, version),
+  read: (r, version) => (version === 1 ? ShardSpecV1 : ShardSpec).read(r, version),
+};
 
 /** The location of a replica: its host, and the data set on which it was or will be started. */
-export interface ReplicaLocation {
-  readonly replicaId: ReplicaId;
-  readonly hostId: HostId;
-  readonly dataSetId: DataSetId;
-}
+export const ReplicaLocation = record({ replicaId: u64, hostId: text, dataSetId: text });
+export type ReplicaLocation = Infer<typeof ReplicaLocation>;
 
 /** The most recent failure of an operation on the shard. It is used for backoff and in explanations. */
-export interface ShardOperationFailure {
-  readonly count: number;
-  readonly operationId: number;
-  readonly replicaId: ReplicaId;
-  readonly hostId: HostId;
-  readonly reason: string;
-}
+export const ShardOperationFailure = record({
+  count: u64,
+  operationId: u64,
+  replicaId: u64,
+  hostId: text,
+  reason: text,
+});
+export type ShardOperationFailure = Infer<typeof ShardOperationFailure>;
 
 /** What shard 0 stores about a shard. */
-export interface ShardRecord {
-  readonly shardId: ShardId;
+export const ShardRecord = record({
+  shardId: u64,
   /** The idempotency key of the create request: a request with the same key returns this shard. Empty = none. */
-  readonly clientKey: string;
-  readonly spec: ShardSpec;
-  /** The revision of shard 0 (`MasterStateView.revision`) when `spec` last changed. */
-  readonly specRevision: number;
+  clientKey: text,
+  spec: ShardSpec,
   /** The initial members. They are committed before any host is asked to create the shard, and never change. */
-  readonly bootstrap: readonly ReplicaLocation[];
+  bootstrap: list(ReplicaLocation),
   /**
    * The newest membership that a leader has reported; undefined until the first report. Memberships are ordered by
    * lineage, then by config change index.
    */
-  readonly confirmed: Membership | undefined;
+  confirmed: orUndefined(MembershipCodec),
   /**
    * The data set on which each replica was started, for the replicas that the masters have placed. If a replica's host
    * now has a different data set, that replica has lost its data.
    */
-  readonly dataSets: ReadonlyMap<ReplicaId, DataSetId>;
+  dataSets: DataSets,
   /** The shard is deleted, and all its replicas must be removed. */
-  readonly tombstone: boolean;
-  readonly failure: ShardOperationFailure | undefined;
+  tombstone: bool,
+  failure: orUndefined(ShardOperationFailure),
   /** The open operation; 0 = none. */
-  readonly operationId: number;
-  readonly createdAtMs: number;
+  operationId: u64,
+  createdAtMs: u64,
   /**
    * The end of an operator's hold, during which the masters do not change the shard but still report its problems. Some
    * operations are exempt (`continuesWhileHeld` in master/plan/check/shard-rules.ts). 0 if the shard is not on hold.
    */
-  readonly holdUntilMs: number;
-  readonly holdReason: string;
-}
+  holdUntilMs: u64,
+  holdReason: text,
+  /** The revision of shard 0 (`MasterStateView.revision`) when `spec` last changed. */
+  specRevision: u64,
+});
+export type ShardRecord = Infer<typeof ShardRecord>;
 
 /** Replicas whose state differs from the majority's. They stop serving requests and are replaced. */
-export interface Quarantine {
-  readonly shardId: ShardId;
+export const Quarantine = record({
+  shardId: u64,
   /**
    * Empty once the quarantine is released. The record stays for a day, to prevent another quarantine of this shard in
    * that time.
    */
-  readonly replicaIds: readonly ReplicaId[];
+  replicaIds: list(u64),
   /** Log index at which the states were compared. */
-  readonly index: Index;
-  readonly atMs: number;
-}
+  index: u64,
+  atMs: u64,
+});
+export type Quarantine = Infer<typeof Quarantine>;
 
 /**
  * Whether the scheduler is paused. While it is paused, the masters make no changes, except that they restart replicas
  * in place and continue open splits, recoveries and restores.
  */
-export interface SchedulerPauseState {
-  readonly paused: boolean;
-  readonly reason: string;
+export const SchedulerPauseState = record({
+  paused: bool,
+  reason: text,
   /** Time of the last change; 0 = never. */
-  readonly changedAtMs: number;
-}
+  changedAtMs: u64,
+});
+export type SchedulerPauseState = Infer<typeof SchedulerPauseState>;
 
 /**
  * The kinds of operations:
@@ -158,123 +193,139 @@ export interface SchedulerPauseState {
  * - recover: continue with one survivor after a loss of quorum, at an operator's request.
  * - split: give the shard's objects to two new shards (splits.ts).
  */
-export type OperationKind =
-  "create" | "makeUp" | "replace" | "addNonVoting" | "remove" | "addWitness" | "move" | "promote" | "recover" | "split";
+export const OperationKind = oneOf([
+  "create",
+  "makeUp",
+  "replace",
+  "addNonVoting",
+  "remove",
+  "addWitness",
+  "move",
+  "promote",
+  "recover",
+  "split",
+]);
+export type OperationKind = Infer<typeof OperationKind>;
+
 /**
  * The kinds of steps that operations consist of. `goOnAlone` recovers a shard that has lost its quorum: one surviving
  * replica continues without the other members. `freeze`, `createChildren` and `handOver` are the steps of a split.
  */
-export type OperationStepKind =
-  | "create"
-  | "addNonVoting"
-  | "join"
-  | "catchUp"
-  | "promote"
-  | "remove"
-  | "addWitness"
-  | "goOnAlone"
-  | "freeze"
-  | "createChildren"
-  | "handOver";
-export type OperationState = "open" | "done" | "canceled" | "failed";
+export const OperationStepKind = oneOf([
+  "create",
+  "addNonVoting",
+  "join",
+  "catchUp",
+  "promote",
+  "remove",
+  "addWitness",
+  "goOnAlone",
+  "freeze",
+  "createChildren",
+  "handOver",
+]);
+export type OperationStepKind = Infer<typeof OperationStepKind>;
+
+export const OperationState = oneOf(["open", "done", "canceled", "failed"]);
+export type OperationState = Infer<typeof OperationState>;
 
 /** One step of an operation, such as adding a non-voting member or promoting it. */
-export interface OperationStep {
-  readonly kind: OperationStepKind;
+export const OperationStep = record({
+  kind: OperationStepKind,
   /** All initial members for `create`; none for the steps of a split; otherwise exactly one replica. */
-  readonly targets: readonly ReplicaLocation[];
+  targets: list(ReplicaLocation),
   /**
    * `expectedLineage` and `expectedCci` identify the membership on which this step is based. Both are set at the start
    * of each attempt.
    */
-  readonly expectedLineage: number;
-  readonly expectedCci: Index;
-}
-
-/** A sequence of steps for one shard. A shard has at most one open operation. */
-export interface Operation {
-  readonly operationId: number;
-  readonly kind: OperationKind;
-  readonly shardId: ShardId;
-  readonly reason: string;
-  readonly steps: readonly OperationStep[];
-  /** Index of the current step. */
-  readonly step: number;
-  /** Attempt of the current step, starting at 1. It is part of every request id. */
-  readonly attempt: number;
-  /** The total number of attempts, summed over all steps. */
-  readonly attempts: number;
-  readonly state: OperationState;
-  /** Why the operation ended, or what it waits for. */
-  readonly note: string;
-  readonly createdAtMs: number;
-  readonly updatedAtMs: number;
-  readonly history: readonly OperationNote[];
-}
+  expectedLineage: u64,
+  expectedCci: u64,
+});
+export type OperationStep = Infer<typeof OperationStep>;
 
 /** One line of an operation's history. */
-export interface OperationNote {
-  readonly atMs: number;
-  readonly text: string;
-}
+export const OperationNote = record({ atMs: u64, text });
+export type OperationNote = Infer<typeof OperationNote>;
 
-export type EventSeverity = "info" | "warning" | "alert";
+/** A sequence of steps for one shard. A shard has at most one open operation. */
+export const Operation = record({
+  operationId: u64,
+  kind: OperationKind,
+  shardId: u64,
+  reason: text,
+  steps: list(OperationStep),
+  /** Index of the current step. */
+  step: u64,
+  /** Attempt of the current step, starting at 1. It is part of every request id. */
+  attempt: u64,
+  /** The total number of attempts, summed over all steps. */
+  attempts: u64,
+  state: OperationState,
+  /** Why the operation ended, or what it waits for. */
+  note: text,
+  createdAtMs: u64,
+  updatedAtMs: u64,
+  history: list(OperationNote),
+});
+export type Operation = Infer<typeof Operation>;
+
+export const EventSeverity = oneOf(["info", "warning", "alert"]);
+export type EventSeverity = Infer<typeof EventSeverity>;
 
 /** One entry of the masters' event log. */
-export interface EventRecord {
-  readonly sequence: number;
-  readonly atMs: number;
-  readonly severity: EventSeverity;
+export const EventRecord = record({
+  sequence: u64,
+  atMs: u64,
+  severity: EventSeverity,
   /** A dotted name, for example `host.wiped`. */
-  readonly kind: string;
+  kind: text,
   /** A host id, `shard:7`, or empty. */
-  readonly subject: string;
-  readonly text: string;
+  subject: text,
+  text,
   /** Only for events about outages. Old events lose it (event-retention.ts). */
-  readonly outages?: EventOutages;
-}
+  outages: storedApart<EventOutages>(),
+});
+export type EventRecord = Infer<typeof EventRecord>;
 
 /** An event that has no sequence number in the event log yet. The field `event` holds the kind of the event. */
-export interface NewEvent {
-  readonly severity: EventSeverity;
-  readonly event: string;
-  readonly subject: string;
-  readonly text: string;
-  readonly atMs: number;
-}
-
-/** The outages that one event stands for. */
-export interface EventOutages {
-  readonly shards: readonly ShardOutage[];
-  /** The hosts on which these shards had members. */
-  readonly hostIds: readonly HostId[];
-}
+export const NewEvent = record({ severity: EventSeverity, event: text, subject: text, text, atMs: u64 });
+export type NewEvent = Infer<typeof NewEvent>;
 
 /** A period in which a shard was unavailable. */
-export interface ShardOutage {
-  readonly shardId: ShardId;
+export const ShardOutage = record({
+  shardId: u64,
   /** 0 if unknown. */
-  readonly beganAtMs: number;
+  beganAtMs: u64,
   /** 0 if the outage still lasted when it was recorded. */
-  readonly endedAtMs: number;
+  endedAtMs: u64,
   /** True if the shard may have served during a part of the period. */
-  readonly isUpperBound: boolean;
-}
+  isUpperBound: bool,
+});
+export type ShardOutage = Infer<typeof ShardOutage>;
+
+/** The outages that one event stands for. */
+export const EventOutages = record({
+  shards: list(ShardOutage),
+  /** The hosts on which these shards had members. */
+  hostIds: list(text),
+});
+export type EventOutages = Infer<typeof EventOutages>;
 
 /** Limits on concurrent repairs, and on concurrent requests from the masters to hosts. */
-export interface MasterLimits {
+export const MasterLimits = record({
   /**
    * Maximum number of open repair operations in the deployment. While this limit and `repairsPerHostMax` have their
    * default values, the repair of a small shard counts only as a fraction of an operation.
    */
-  readonly repairsMax: number;
+  repairsMax: u64,
   /** Maximum number of open operations that add a replica to the same host. */
-  readonly repairsPerHostMax: number;
+  repairsPerHostMax: u64,
   /** Maximum number of concurrent restart requests per host. */
-  readonly restartsPerHostMax: number;
+  restartsPerHostMax: u64,
   /** Maximum number of concurrent requests per host. */
-  readonly requestsPerHostMax: number;
-}
+  requestsPerHostMax: u64,
+});
+export type MasterLimits = Infer<typeof MasterLimits>;
 
 export const DEFAULT_MASTER_LIMITS: MasterLimits = {
   repairsMax: 64,
@@ -284,4 +335,5 @@ export const DEFAULT_MASTER_LIMITS: MasterLimits = {
 };
 
 /** The spec fields that have defaults. The masters supply the default if the creator of a shard omits the field. */
-export type ShardDefaults = Pick<ShardSpec, "voters" | "nonVotings" | "witnesses" | "placement">;
+export const ShardDefaults = record({ voters: u64, nonVotings: u64, witnesses: u64, placement: list(text) });
+export type ShardDefaults = Infer<typeof ShardDefaults>;
