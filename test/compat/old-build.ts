@@ -14,9 +14,9 @@ import { exportUrl } from "./build.js";
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
 
 /** The only release whose servers work together with those of the present build (`PEER_FEATURE_LEVEL_MIN`). */
-export const PREVIOUS = "2698ab05";
-export const PREVIOUS_VERSION = "0.10.0";
-export const PREVIOUS_LEVEL = 10;
+export const PREVIOUS = "0868bf46a";
+export const PREVIOUS_VERSION = "0.11.0";
+export const PREVIOUS_LEVEL = 11;
 
 export interface OldBuild {
   /** The folder of its package. */
@@ -37,11 +37,11 @@ export async function oldBuild(release = PREVIOUS): Promise<OldBuild> {
   return buildIn(await unpacked(release));
 }
 
-/** A stand-in for the releases that are too old: the previous release, made to report version 0.9 and feature level 9. */
+/** A stand-in for the releases that are too old: the previous release, made to report version 0.10 and feature level 10. */
 export async function outdatedBuild(): Promise<OldBuild> {
   const edits: readonly Edit[] = [
-    ["dist/shared/version.js", /VERSION = .*/, 'VERSION = "0.9.0";'],
-    ["dist/shared/types/features.js", /FEATURE_LEVEL_MAX = .*/, "FEATURE_LEVEL_MAX = 9;"],
+    ["dist/shared/version.js", /VERSION = .*/, 'VERSION = "0.10.0";'],
+    ["dist/shared/types/features.js", /FEATURE_LEVEL_MAX = .*/, "FEATURE_LEVEL_MAX = 10;"],
   ];
   return buildIn(await unpacked(PREVIOUS, edits));
 }

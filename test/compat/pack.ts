@@ -28,7 +28,7 @@ export function recordingFolder(release: string): string {
 /** The commits of all releases, oldest first: 0.1, 0.2 and so on. */
 const RELEASES = [
   ...["7bd38e7", "d0943532", "ef507d80", "fceb3eff", "5b8cd093"],
-  ...["75b19900", "5fc49092", "74d273cd", "99555bc6", "2698ab05"],
+  ...["75b19900", "5fc49092", "74d273cd", "99555bc6", "2698ab05", "0868bf46a"],
 ] as const;
 
 /** The releases whose folder has this file or folder, oldest first. */

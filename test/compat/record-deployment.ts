@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { encodeKvCommand, encodeKvText, type KvCommand } from "../../nodehost/apps/index.js";
@@ -51,8 +51,9 @@ interface Made {
   readonly clients: readonly HostClient[];
 }
 
-async function main([home = "", release = ""]: readonly string[]): Promise<void> {
-  assert.ok(home !== "" && release !== "", "say the folder of the built release, and its name");
+async function main([folder = "", release = ""]: readonly string[]): Promise<void> {
+  assert.ok(folder !== "" && release !== "", "say the folder of the built release, and its name");
+  const home = resolve(folder);
   const freePlaces = await takePlaces();
   const top = mkdtempSync(join(tmpdir(), "drumline-record-"));
   const build = await Build.open(home, top);

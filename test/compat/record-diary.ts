@@ -113,7 +113,7 @@ async function replaceDiary(drumline: ObjectClient): Promise<RecordedDiary["repl
   const key = "replaced";
   await plan(drumline, key, 2);
   const state = { last: dayOf(2), total: 0, events: [] };
-  await drumline.import([{ type: DIARY, key, version: 2, state }], { replace: true });
+  await drumline.import([{ type: DIARY, key, version: 2, state }], { replace: true, keepWork: false });
   const { givenUpCount = 0 } = await drumline.inspect(DIARY, key);
   assert.equal(givenUpCount, 2);
   return { key, givenUpCount };

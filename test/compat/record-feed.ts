@@ -46,6 +46,7 @@ async function changeCarts(drumline: FeedClient, round: number): Promise<void> {
     await cart(4).plan();
     await drumline.import([{ type: "cart", key: `c${first + 5}`, state: { added: -1 } }], {
       replace: true,
+      dropRows: true,
       onWarning() {},
     });
   }

@@ -13,25 +13,7 @@ import { compareSurfaces, type Surface } from "./compare.js";
 import { PREVIOUS } from "./old-build.js";
 
 /** The removals and changes that this version makes on purpose. The changelog has a line for each. */
-const ON_PURPOSE: readonly RegExp[] = [
-  /^drumline .* --http is removed$/,
-  /^ObjectAppOptions\.giveWay is removed$/,
-  // The source still names these metrics, but they are published only in seconds.
-  /^drumline_\w+_ms is /,
-  // The new message has the same field, and one more.
-  /^field drumline\.v1\.HostRequest\.stop is "drumline\.v1\.StopAction = 11"/,
-  // Intersections are compared as text. `EventListOptions` has the same options, and more.
-  /^MasterClient\.events\(options\): ClientCallOptions & .* is removed$/,
-  // `connect` returns the same client, with one more method.
-  /^connect: is FeedClient & Keyspaces, was FeedClient$/,
-  // TypeScript still accepts an implementation of these methods that takes only a number.
-  /^KvShards\.(propose|read)\(shardId\): may also be string$/,
-  // The class was renamed. Only the host creates a `NodeUser`, because no entry point exports this argument's type.
-  /^NodeUser\.new\(calls\): is ShardCalls, was Calls$/,
-  // Only servers before 0.10 use these.
-  /^field drumline\.v1\.ReportReply\.takes_deltas is removed$/,
-  /^WireMessage: ProposeDroppedMessage is removed$/,
-];
+const ON_PURPOSE: readonly RegExp[] = [];
 
 const old: Surface = JSON.parse(readFileSync(join(ROOT, "test/compat", PREVIOUS, "surface.json"), "utf8"));
 

@@ -35,7 +35,7 @@ async function systemOf(name: string): Promise<System> {
 
 const flags = read<Flags>(
   command("bench -- open", "One process with open() against SQLite or another build, with the error of each ratio")
-    .option("--against <systems...>", `${PEER}, built checkouts, or the previous release, 2698ab05`, [PEER])
+    .option("--against <systems...>", `${PEER}, built checkouts, or the previous release, 0868bf46a`, [PEER])
     .option("--callers <counts>", "a row for each", (text) => text.split(",").map((count) => positive(count)), [256, 1])
     .option("--repeat <n>", "times that both are started anew", positive, 2)
     .option("--blocks <n>", "blocks of 2.4 s for each row and start", positive, 6)

@@ -36,7 +36,7 @@ function mistake({ against, build = ROOT, regressions, rows, blocks }: Flags): s
 
 const flags = read<Flags>(
   command("bench -- paired", "This build against another one, with the error of each ratio")
-    .requiredOption("--against <build>", "a built checkout, or the commit of the previous release, 2698ab05")
+    .requiredOption("--against <build>", "a built checkout, or the commit of the previous release, 0868bf46a")
     .option("--build <build>", "measure this checkout or release in place of this build")
     .addOption(
       new Option("--regressions", "compare ordinary workloads, and mark the rows that are clearly worse").conflicts([

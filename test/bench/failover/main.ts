@@ -30,7 +30,7 @@ function mistake({ against, faults, tls }: Flags): string | undefined {
 
 const flags = read<Flags>(
   command("bench -- failover", "What callers see when one of three servers fails")
-    .option("--against <systems...>", "etcd, a built checkout, or the commit of the previous release, 2698ab05", [])
+    .option("--against <systems...>", "etcd, a built checkout, or the commit of the previous release, 0868bf46a", [])
     .option("--faults <names>", "the faults, in this order", (text) => text.split(","), [...FAULTS])
     .option("--shards <n>", "half for objects, and half for kv; etcd has one", positive, 48)
     .option("--tls", "use mutual TLS on all connections", false)

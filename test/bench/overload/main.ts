@@ -32,7 +32,7 @@ const {
   dir,
 } = read<Flags>(
   command("bench -- overload", "Offers 0.7, 1.5 and 3 times the capacity of three hosts, and checks the goals")
-    .option("--build <build>", "measure a built checkout or the previous release, 2698ab05, in place of this build")
+    .option("--build <build>", "measure a built checkout or the previous release, 0868bf46a, in place of this build")
     .option("--rows <ids>", "the workloads", (text) => text.split(","), IDS)
     .option("--timeout <ms>", "the timeout of each call", positive, 2_000)
     .option("--seconds <n>", "measured time at each load", positive, 8)

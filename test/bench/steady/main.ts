@@ -45,7 +45,7 @@ const flags = read<Flags>(
     .option("--rate <n>", "calls a second", positive, 1_000)
     .option("--seconds <n>", "length of the rest", positive, 10)
     .option("--repeat <n>", "rounds of that work and of the restart, on the same data", positive, 1)
-    .option("--build <build>", "measure the servers of a built checkout or the previous release, 2698ab05")
+    .option("--build <build>", "measure the servers of a built checkout or the previous release, 0868bf46a")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   ({ rows, systems, megabytes, writes }) =>
     (writes > 100 || (writes < 100 && !megabytes) ? "--writes takes up to 100, and needs --megabytes" : undefined) ??
