@@ -149,7 +149,7 @@ export const LIMITS = {
    * can rise only with a feature level.
    */
   sessionsPerShardMax: 4096,
-  /** Results that are stored per session. Below feature level 11, hosts accept only proposals that need at most 16. */
+  /** Results that are stored per session. */
   sessionResultsMax: 256,
   /** Size of all results that are stored for the sessions of one shard. */
   sessionResultBytesMax: 8 * 1024 * 1024,

@@ -51,14 +51,10 @@ test("hosts show their version: new ones, older ones, and silent ones", () => {
   );
 });
 
-test("a reserved host looks too old to a master that does not know reservations, and to no other", () => {
+test("a reserved host shows its reservation and its version", () => {
   const report = info(hostIdOf(0), 1, { incarnation, version: "0.11.0", featureLevel: 11, reserved: "pool=big" });
   const whole = encodeNodeHostInfo(report);
   const delta = encodeHostDelta({ info: report, gone: [], buckets: [], sums: SUMS, logSum: 0 });
-  for (const seen of [drumline.v1.NodeHostInfo.decode(whole), drumline.v1.HostDelta.decode(delta).info]) {
-    assert.equal(Number(seen?.featureLevel), 1);
-    assert.match(seen?.version ?? "", /reserved .*upgrade the masters/);
-  }
   const big = bigDeployment({ hosts: 3, shards: 1, silent: 0, zones: 1 });
   for (const decoded of [decodeNodeHostInfo(whole), decodeHostDelta(delta).info]) {
     const reports = new ReportStore(1_000);
@@ -67,6 +63,5 @@ test("a reserved host looks too old to a master that does not know reservations,
     assert.deepEqual([host?.version, host?.featureLevel, host?.reserved], ["0.11.0", 11, "pool=big"]);
     assert.match(host?.reason ?? "", /reserved for pool=big/);
   }
-  assert.equal(nodeHostInfoToWire(report).featureLevel, 11, "the host's own API tells the truth");
   assert.throws(() => decodeNodeHostInfo(encodeNodeHostInfo({ ...report, reserved: "pool=\u001b" })), MalformedError);
 });

@@ -2,7 +2,6 @@
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { ExportClient } from "../../shared/client/hosts/export-client.js";
-import { EXPORT_READ_MS } from "../../shared/client/hosts/unconfirmed-export.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import type { Timers } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
@@ -55,16 +54,8 @@ export class BackupHosts {
    * in `avoided`. Throws if no replica runs. The export fails unless it has all acknowledged writes.
    */
   present(shardId: ShardId, avoided: readonly HostId[]): ExportSource {
-    const { hostId, client, exports } = this.#choose(shardId, 0, avoided);
-    const limit = { timeoutMs: EXPORT_READ_MS, signal: this.#signal };
-    const stream = () => this.#stream(exports, { shardId });
-    return {
-      hostId,
-      async *stream() {
-        await client.catchUpForExport(shardId, limit);
-        yield* stream();
-      },
-    };
+    const { hostId, exports } = this.#choose(shardId, 0, avoided);
+    return { hostId, stream: () => this.#stream(exports, { shardId }) };
   }
 
   /** Returns a source that exports whatever the most advanced running replica has, even without a quorum. */

@@ -70,8 +70,8 @@ export const MANIFEST_FILE_NAME = "backup.json";
 /** The file that says how many shards a backup should contain. It exists until the manifest is written. */
 export const BACKUP_STARTED_FILE_NAME = "started.json";
 /**
- * Ends the directory name of a backup of some shards. Retention ignores such a directory, also on masters of version
- * 0.10, and so never takes that backup for a full one.
+ * Ends the directory name of a backup of some shards. Retention ignores such a directory, and so never takes that
+ * backup for a full one.
  */
 export const PARTIAL_BACKUP_SUFFIX = "-partial";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;

@@ -8,7 +8,6 @@ import { invalidArgument } from "../../shared/input/arguments.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
 import {
-  checkCommandFeatureLevel,
   copyShardIdOf,
   describeTenant,
   findTenant,
@@ -45,13 +44,12 @@ export interface ReplacementContext {
 }
 
 /**
- * Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_VERSION, DL_ERR_INVALID_ARGUMENT,
+ * Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_INVALID_ARGUMENT,
  * DL_ERR_OPERATION_OPEN, DL_ERR_REJECTED, or the errors of `restoreCopy`.
  */
 export async function requestReplacement(context: ReplacementContext, request: ReplacementRequest) {
   const { db, replacer, reason } = context;
   const { name, isKeyspace, source } = request;
-  checkCommandFeatureLevel(db, "beginReplacement");
   const begun = findBegunReplacement(db, request);
   if (begun !== undefined) return progressOf(context, begun);
   const { spec, shardIds: oldShardIds } = requireReplaceable(db, request);

@@ -20,8 +20,8 @@ type Hello = ReturnType<Parameters<NonNullable<NonNullable<NodeHostOptions["fact
 type Disguise = (hello: Hello) => Hello;
 
 const asToday: Disguise = (hello) => hello;
-const as09: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 0 } });
 const as10: Disguise = (hello) => ({ ...hello, build: { version: "0.10.0", featureLevel: 10, requiredLevel: 0 } });
+const as11: Disguise = (hello) => ({ ...hello, build: { version: "0.11.0", featureLevel: 11, requiredLevel: 0 } });
 const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.99.0", featureLevel: 99, requiredLevel: 99 } });
 
 const TODAY = `${VERSION}/${FEATURE_LEVEL_MAX}`;
@@ -70,7 +70,7 @@ class Masters {
     const master = await this.cluster.world.until(opening);
     this.#masters[number] = master;
     // The disguise does not reach the loop, which would raise the level as the present version.
-    if (disguise === as09 || disguise === as10) await this.cluster.world.until(master.loop.stop());
+    if (disguise === as10 || disguise === as11) await this.cluster.world.until(master.loop.stop());
   }
 
   crash(number: number): void {
@@ -111,23 +111,23 @@ test("the level rises when the last master runs the new version; then older ones
   for (const number of [0, 1]) await masters.open(number, asToday);
   await world.run(QUIET_MS);
   assert.deepEqual(masters.levels(), [1, 1], "the first election needs all masters");
-  await masters.open(2, as09);
+  await masters.open(2, as10);
   await world.run(QUIET_MS);
   assert.equal(masters.get(2).store.leadership().leaderId, 0, "one outside the upgrade window is refused at any level");
   assert.deepEqual(masters.levels(), [1, 1, 1]);
   masters.crash(2);
-  await masters.open(2, as10);
+  await masters.open(2, as11);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.10.0/10"]);
+  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.11.0/11"]);
   await masters.raise();
-  assert.deepEqual(masters.levels(), [10, 10, 10]);
+  assert.deepEqual(masters.levels(), [11, 11, 11]);
   masters.crash(2);
   await masters.open(2, asToday);
   await world.run(QUIET_MS);
   masters.crash(2);
   await world.run(QUIET_MS);
   await masters.raise();
-  assert.deepEqual(masters.levels(), [10, 10, undefined], "a silent one may come back with another version");
+  assert.deepEqual(masters.levels(), [11, 11, undefined], "a silent one may come back with another version");
   await masters.open(2, asToday);
   await world.run(QUIET_MS);
   await masters.raise();
@@ -136,12 +136,12 @@ test("the level rises when the last master runs the new version; then older ones
 
   masters.crash(2);
   const { revision } = masters.get(0).store.view();
-  await masters.open(2, as10);
+  await masters.open(2, as11);
   await world.run(QUIET_MS);
   const old = masters.get(2).store;
   assert.equal(old.leadership().leaderId, 0, "nobody talks to it");
   assert.ok(old.view().revision <= revision);
-  const found = [TODAY, TODAY, "0.10.0/10"];
+  const found = [TODAY, TODAY, "0.11.0/11"];
   assert.deepEqual(masters.versions(), found, "people see why");
   assert.deepEqual(masters.levels().slice(0, 2), [FEATURE_LEVEL_MAX, FEATURE_LEVEL_MAX]);
   masters.crash(2);
@@ -153,7 +153,7 @@ test("the level rises when the last master runs the new version; then older ones
 test("an older master that is connected when the level rises receives nothing that follows", async () => {
   const masters = new Masters();
   const { world } = masters.cluster;
-  for (const [number, disguise] of [asToday, asToday, as10].entries()) await masters.open(number, disguise);
+  for (const [number, disguise] of [asToday, asToday, as11].entries()) await masters.open(number, disguise);
   const { store } = masters.get(0);
   await world.run(QUIET_MS);
   if (store.leadership().leaderId === 3) await world.until(masters.get(2).store.stepDown());

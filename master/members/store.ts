@@ -195,8 +195,6 @@ export class MasterStore {
   async propose(command: MasterCommand): Promise<MasterCommandResult> {
     if (this.featureLevel < PEER_FEATURE_LEVEL_MIN && command.kind !== "setFeatureLevel") await this.liftToFloor();
     checkCommandFeatureLevel(this.#db, command.kind);
-    if (command.kind === "limitKeyspace" || ("spec" in command && command.spec.limits !== undefined))
-      checkCommandFeatureLevel(this.#db, "shardLimits");
     const session = this.#host.getNoOPSession(MASTER_SHARD_ID);
     const result = await this.#host.syncPropose(session, encodeMasterCommand(command), {
       timeoutMs: PROPOSE_TIMEOUT_MS,

@@ -5,12 +5,10 @@ import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShownState } from "../../shared/text/state-levels.js";
-import { REQUIRED_FEATURE_LEVELS } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
-import { REPORT_BUCKET_COUNT } from "../../shared/types/report-sums.js";
 import {
   describeTenant,
   findReplacementThatSealed,
@@ -445,15 +443,10 @@ function placesOf(shard: ShardRecord): Place[] {
   return places.sort((a, b) => a.replicaId - b.replicaId);
 }
 
-/**
- * Returns how old the applied indexes of a host's replicas may be, or 0 if they are as recent as reports can be. Hosts
- * of 0.10 do not tell the age, and refresh each index only once in a rotation of all buckets.
- */
+/** Returns how old the applied indexes of a host's replicas may be, or 0 if they are as recent as reports can be. */
 function appliedAgeMsOf({ reports, detector, config }: PlanView, hostId: HostId): number {
   const { reportIntervalMs } = config.timing;
-  const { appliedAgeMs = 0, featureLevel = 0 } = reports.of(hostId) ?? {};
-  const isTold = featureLevel >= REQUIRED_FEATURE_LEVELS.commandsOf11;
-  const omittedMs = isTold ? appliedAgeMs : REPORT_BUCKET_COUNT * reportIntervalMs;
+  const omittedMs = reports.of(hostId)?.appliedAgeMs ?? 0;
   const ageMs = Math.round(omittedMs + (detector.hosts.get(hostId)?.ageMs ?? 0));
   return ageMs > 2 * reportIntervalMs ? ageMs : 0;
 }

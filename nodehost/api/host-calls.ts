@@ -20,7 +20,6 @@ import {
 } from "../../shared/input/option-table.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
-import { REQUIRED_FEATURE_LEVELS } from "../../shared/types/features.js";
 import {
   type HostId,
   type Index,
@@ -866,16 +865,11 @@ export abstract class HostCalls {
   }
 
   /**
-   * Seals the shard permanently, or ends its standby (rsm/seal.ts). Resolves when the entry is applied here. Rejects
-   * with DL_ERR_VERSION below feature level 11. @internal
+   * Seals the shard permanently, or ends its standby (rsm/seal.ts). Resolves when the entry is applied here. @internal
    */
   async changeSeal(shardId: ShardId, change: "seal" | "activate", options?: CallOptions): Promise<Index> {
     if (shardId === MASTER_SHARD_ID) throw new OpError("DL_ERR_INVALID_ARGUMENT", "shard 0 cannot be sealed");
     this.calls.running(shardId);
-    if (this.featureLevelOf(shardId) < REQUIRED_FEATURE_LEVELS.commandsOf11) {
-      const what = `shard ${shardId} needs feature level 11 to ${change}: install version 0.11 or later on all its hosts`;
-      throw new OpError("DL_ERR_VERSION", what);
-    }
     return (await awaitRequestCompletion(this.calls.changeSeal(shardId, change, options))).index;
   }
 

@@ -39,10 +39,6 @@ import type { RegistryFeed } from "../background/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
 export const FORWARDED_METADATA_KEY = "drumline-forwarded";
-/**
- * Metadata key that marks a forwarded call as carrying the name and role of its caller. Hosts of 0.10 read it.
- */
-export const CARRIES_CALLER_METADATA_KEY = "drumline-for-caller";
 
 /** Timeout for connecting to the host that a caller names. That host may be dead, and the caller has others to try. */
 const REACH_MS = 500;
@@ -184,7 +180,6 @@ export class CallForwarder {
     let link = links.get(address);
     if (link === undefined) {
       const passed = this.#forwardingMetadata();
-      passed.set(CARRIES_CALLER_METADATA_KEY, "1");
       copyCallerMetadata(metadata, passed);
       link = new HostCallSender(this.#link(address).connection, passed);
       links.set(address, link);

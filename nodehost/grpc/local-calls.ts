@@ -12,7 +12,6 @@ import { inputToBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
-import { REQUIRED_FEATURE_LEVELS } from "../../shared/types/features.js";
 import type { SessionState } from "../../shared/types/session.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { HostCalls } from "../api/host-calls.js";
@@ -38,9 +37,6 @@ export interface GrpcCallContext {
   readonly metadata: Metadata;
   readonly bytes: Pick<CallMemoryAccount, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
 }
-
-/** The results that a replica of 0.10 stores per session. It would diverge from replicas that store more. */
-const SESSION_RESULTS_BELOW_11 = 16;
 
 /** A message as its sender may write it: every field may be absent or null. */
 export type NullableFields<T> = { readonly [K in keyof T]?: T[K] | null };
@@ -133,14 +129,6 @@ export class LocalCalls {
     if (session.shardId !== shardId) {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
       throw new OpError("DL_ERR_INVALID_SESSION", what);
-    }
-    if (
-      session.seriesId - session.respondedTo > SESSION_RESULTS_BELOW_11 &&
-      this.#host.featureLevelOf(shardId) < REQUIRED_FEATURE_LEVELS.commandsOf11
-    ) {
-      // The error is retryable, because this host may be about to learn the level.
-      const what = `shard ${shardId} needs feature level 11 for more than ${SESSION_RESULTS_BELOW_11} unconfirmed proposals in a session`;
-      throw new OpError("DL_ERR_SHARD_NOT_READY", what);
     }
     // `atCommit` asks for an answer as soon as the command is committed. Honor it only if there is no session: the
     // session check can still reject a committed command when it is applied.
@@ -237,10 +225,8 @@ export class LocalCalls {
     return { shardId, clientId, seriesId, respondedTo, appliesBatches: forBatches && this.#appliesBatches(shardId) };
   }
 
-  /** Below feature level 11, a replica of 0.10 would take a command batch for a malformed command, and diverge. */
   #appliesBatches(shardId: number): boolean {
-    const hasLevel = this.#host.featureLevelOf(shardId) >= REQUIRED_FEATURE_LEVELS.commandsOf11;
-    return hasLevel && APPLIES_COMMAND_BATCHES in (this.#host.machineOf(shardId) ?? {});
+    return APPLIES_COMMAND_BATCHES in (this.#host.machineOf(shardId) ?? {});
   }
 
   async closeSession(request: CloseSessionRequestOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {

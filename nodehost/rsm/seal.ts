@@ -1,6 +1,6 @@
 /**
  * The two log entries with which a restored shard replaces a live one. Both are no-ops with a command of one byte, so
- * they work for every kind of state machine. Both need feature level 11, because 0.10 takes them for plain no-ops.
+ * they work for every kind of state machine.
  *
  * - The *seal* ends the old shard. Later commands are skipped, and linearizable reads are refused.
  * - The *activation* ends the standby in which the restored shard begins. A shard on standby does not run

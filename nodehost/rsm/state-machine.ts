@@ -344,8 +344,7 @@ export interface LeaderContext {
   readonly read: (query: unknown, options?: LeaderCallOptions) => Promise<unknown>;
   /**
    * Yields the answer of a query now, and again whenever it changes, like `NodeHost.watch`. It lets an idle shard
-   * quiesce. Once this context's `signal` has aborted, the loop throws DL_ERR_NOT_LEADER. Every host of version 0.10
-   * or later provides this function.
+   * quiesce. Once this context's `signal` has aborted, the loop throws DL_ERR_NOT_LEADER.
    */
   readonly watch?: (query: unknown, options?: LeaderCallOptions) => AsyncIterable<WatchedValue<unknown>>;
   /** The host's logger, with the app, the shard and the term. */

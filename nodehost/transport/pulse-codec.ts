@@ -6,7 +6,7 @@
  *   2 held     u64 sequence, u16 groups, rows
  *   3 stale    rows
  *   4 heap     u8 1 if full, u64 live bytes, u64 limit
- *   5 calls    for each shard: u64 shardId, u64 calls; only from feature level 11
+ *   5 calls    for each shard: u64 shardId, u64 calls
  *
  * `rows` is a u32 count, followed for each row by u64 shardId, u64 term, u64 leaderId and u64 memberId.
  *

@@ -1,6 +1,6 @@
 /**
  * A command batch is one log entry that carries several commands, so that a session can deduplicate all of them with one
- * series id. Only the key-value apps understand it, and clients propose it only from feature level 11 on.
+ * series id. Only the key-value apps understand it.
  *
  * A batch is the 8 bytes of `MAGIC`, and then for each command: u32 length, command.
  * The data of its result is for each command: u8 value, u8 data length, data.

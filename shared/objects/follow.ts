@@ -87,8 +87,6 @@ export interface FollowPageRequest extends FollowedCollection {
    * allowed.
    */
   readonly readers?: UsersByLastAuthorizedState;
-  /** Hosts of 0.10 refuse a web server's watch without this flag, if `authorize` reads the object's state. */
-  readonly namesReaders?: true;
 }
 
 /** A shard's answer to a `FollowPageRequest`: some rows, and the current end of the collection. */
@@ -134,7 +132,7 @@ export interface FollowHooks {
 }
 
 /** Returns the query that is watched in order to learn the end (`CollectionTail`) of a collection. */
-export function tailQueryOf(followed: FollowedCollection & Pick<FollowPageRequest, "namesReaders">): Message {
+export function tailQueryOf(followed: FollowedCollection): Message {
   return { type: SHARD_OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 

@@ -24,7 +24,7 @@ export interface ImportPageOptions {
    * overdue timer or alarm, or whose timers arrive in several pages.
    */
   readonly holdsAll: boolean;
-  /** If true, a replaced object keeps its unfinished effects and awaited replies. Hosts of 0.10 need `ifRevision` for that. */
+  /** If true, a replaced object keeps its unfinished effects and awaited replies. */
   readonly keepWork: boolean;
 }
 

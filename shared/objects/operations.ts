@@ -150,15 +150,8 @@ export interface EncodedCollection {
 /** The number of rows in each collection of an object. */
 export type CollectionRowCounts = readonly (readonly [name: string, size: number])[];
 
-/**
- * The name under which `CollectionRowCounts` lists the number of unfinished effects. No collection can have this name.
- */
-export const EFFECT_COUNT_KEY = "";
-/**
- * The name under which `CollectionRowCounts` lists the number of replies that the object awaits. No collection can have
- * this name.
- */
-export const REPLY_COUNT_KEY = "\0";
+/** The names under which hosts of 0.11 also list the numbers of effects and awaited replies. No collection has them. */
+export const WORK_COUNT_KEYS: readonly string[] = ["", "\0"];
 /** The name under which `CollectionRowCounts` lists the number of timers, with the alarm and the expiry. */
 export const TIMER_COUNT_KEY = "\0timers";
 
@@ -191,10 +184,7 @@ export function maxEncodedRowsAndTimersBytes({ collections = [], timers = [] }: 
 export interface ExportPageRequest {
   readonly type: string;
   readonly after: string | undefined;
-  /** Without `exact` and `withStamps`, hosts of 0.10 omit parts of a record, such as the versions of its timers. */
-  readonly exact?: true;
-  readonly withStamps?: true;
-  /** Asks for the field `deleted`, which the import of 0.10 refuses. */
+  /** Asks for the field `deleted`. Hosts of 0.11 omit it otherwise. */
   readonly withDeleted?: boolean;
   /** Asks for the `revision` of each object. */
   readonly withRevisions?: boolean;
@@ -725,8 +715,8 @@ export const SHARD_OPERATIONS = {
     role: "admin",
     parse: fields(keyPageOf),
   }),
-  /** Returns one object with its pending tasks. Without `withGivenUp`, hosts of 0.10 omit the given-up effects. */
-  inspect: operation<ObjectName & { readonly withGivenUp?: true }, EncodedInspection>({
+  /** Returns one object with its pending tasks. */
+  inspect: operation<ObjectName, EncodedInspection>({
     role: "admin",
     parse: fields(objectNameOf),
   }),
@@ -774,7 +764,7 @@ export const SHARD_OPERATIONS = {
     })),
   }),
   /** Exports the next page of an object's timers, for an object whose timers do not all fit into its record. */
-  timers: operation<ObjectName & After & Pick<ExportPageRequest, "withStamps">, TimerPage>({
+  timers: operation<ObjectName & After, TimerPage>({
     role: "admin",
     parse: fields((given) => ({
       ...objectNameOf(given),
@@ -805,12 +795,11 @@ export const SHARD_OPERATIONS = {
     role: "admin",
     parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
-  /** Validates a page as `import` does, but writes no object. Clients of 0.10 need the result true. */
+  /** Validates a page as `import` does, but writes no object. */
   checkImport: operation<Omit<ImportPage, "mode">, true>({ role: "admin", parse: fields(importPageOf) }),
   /**
    * Returns what an import would replace in the given objects: the sizes of their collections, and with `withTimers`
-   * their number of timers. An object that does not have its `ifRevision` has nothing to replace. Hosts of 0.10 ignore
-   * both fields, and clients of 0.10 need the numbers of effects and awaited replies.
+   * their number of timers. An object that does not have its `ifRevision` has nothing to replace.
    */
   sizes: operation<
     { readonly objects: readonly (ObjectName & { readonly ifRevision?: unknown })[]; readonly withTimers: boolean },
@@ -824,7 +813,7 @@ export const SHARD_OPERATIONS = {
   }),
   /**
    * Stores one part of a collection's rows in advance, before the import writes their object. `part` counts from 0.
-   * If `rowVersion` is given, the host checks that rows may have this version. Clients of 0.10 need the result true.
+   * If `rowVersion` is given, the host checks that rows may have this version.
    */
   stage: operation<
     Omit<FollowedCollection, "key"> &

@@ -180,7 +180,7 @@ export const ON_BEHALF_TYPE_PREFIX = "@";
 
 /**
  * The caller that a call with `ON_BEHALF_TYPE_PREFIX` states for an anonymous request to a public HTTP port. The call is
- * checked like that of a browser client, but the application sees no caller. Hosts of 0.10 would take it for a name.
+ * checked like that of a browser client, but the application sees no caller.
  */
 export const ANONYMOUS_CALLER = "\0";
 

@@ -76,7 +76,7 @@ export interface ConfigChange {
   readonly bootstrap: boolean;
   /**
    * Only for a promotion or `addWitness`: the voter or witness that the new member replaces. The change then begins a
-   * joint configuration (`Membership.joint`). It needs feature level 10, and only the masters use it.
+   * joint configuration (`Membership.joint`). Only the masters use it.
    */
   readonly replaces?: ReplicaId | undefined;
 }

@@ -61,7 +61,7 @@ export interface ClusterInfo {
   readonly chosenLeaderId?: ReplicaId | undefined;
   /**
    * How often in a row the app's `whileLeader` has thrown on this leader. Absent if it has not, and once a run has
-   * returned or has lasted for a minute. Hosts before 0.10 do not report it.
+   * returned or has lasted for a minute.
    */
   readonly leaderRunFailures?: number | undefined;
   /** The replica's periods without a leader in the last hour, oldest first. Only in reports to masters. */

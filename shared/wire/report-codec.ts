@@ -8,7 +8,6 @@ import { parseReservation } from "../input/reservation.js";
 import { LIMITS } from "../limits.js";
 import { runAllSteps, type SteppedComputation } from "../scheduling/sliced.js";
 import { WRITE_REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
-import { FEATURE_LEVEL_MIN } from "../types/features.js";
 import type { HostDelta, HostLoad, HostOverload, NodeHostInfo } from "../types/host-report.js";
 import type { Incarnation } from "../types/ids.js";
 import type {
@@ -41,19 +40,7 @@ import { decodeProtobuf, splitOffRepeatedField } from "./safe-reader.js";
 const v1 = drumline.v1;
 
 export function encodeNodeHostInfo(info: NodeHostInfo): Uint8Array {
-  return v1.NodeHostInfo.encode(reportToWire(info)).finish();
-}
-
-/**
- * A master of 0.10 skips the field `reservation`, and would give the host any shard. But it gives no replicas to a host
- * that is too old, keeps managing those that the host has, and shows the host's version in `status`. So a reserved host
- * claims the lowest feature level, and gives the reason in its version. Newer masters read both from `reservation`.
- */
-function reportToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo.$Properties {
-  const wire = nodeHostInfoToWire(info);
-  if (info.reserved === undefined) return wire;
-  const version = `${info.version} with the setting reserved (upgrade the masters to 0.11)`;
-  return { ...wire, version, featureLevel: FEATURE_LEVEL_MIN };
+  return v1.NodeHostInfo.encode(nodeHostInfoToWire(info)).finish();
 }
 
 export function decodeNodeHostInfo(bytes: Uint8Array): NodeHostInfo {
@@ -210,7 +197,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
 export function encodeHostDelta(delta: HostDelta): Uint8Array {
   const { gone, buckets, sums, logSum } = delta;
   const lists = { gone: [...gone], buckets: [...buckets], sums: [...sums] };
-  return v1.HostDelta.encode({ info: reportToWire(delta.info), ...lists, logSum }).finish();
+  return v1.HostDelta.encode({ info: nodeHostInfoToWire(delta.info), ...lists, logSum }).finish();
 }
 
 export function decodeHostDelta(bytes: Uint8Array): HostDelta {

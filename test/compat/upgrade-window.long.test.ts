@@ -13,16 +13,16 @@ import { outdatedBuild } from "./old-build.js";
 import { Writers } from "./writers.js";
 
 const WAYS_FORWARD =
-  /runs version 0\.9\.0, .*upgrade all processes to 0\.10 first, or stop all processes and start them/;
-const INSTALL = /install version 0\.10 or later/;
+  /runs version 0\.10\.0, .*upgrade all processes to 0\.11 first, or stop all processes and start them/;
+const INSTALL = /install version 0\.11 or later/;
 
-test("servers of 0.9 are refused with instructions for upgrading, and their directories stay usable", async (t) => {
+test("servers of 0.10 are refused with instructions for upgrading, and their directories stay usable", async (t) => {
   const [limit, { main: old }, writers] = [limitOf(t), await outdatedBuild(), new Writers()];
   const deployment = await MixedDeployment.start(t, old, limit);
   const { control } = deployment;
   const awaitLevel = (level: number) =>
     limit.until(`level ${level}`, async () => (await control.status()).featureLevel === level);
-  await awaitLevel(9);
+  await awaitLevel(10);
   const shardId = await limit.until("a shard", () => control.createShard({ key: "only", app: "kv" }));
   await deployment.awaitShards();
   const client = new ShardClient(async () => deployment.hostAddresses);
@@ -37,7 +37,7 @@ test("servers of 0.9 are refused with instructions for upgrading, and their dire
     await deployment.replace(name, old);
     await writers.awaitAnswers(limit);
   }
-  assert.equal((await control.status()).featureLevel, 9);
+  assert.equal((await control.status()).featureLevel, 10);
 
   writers.phase = "h3 left behind";
   const upgraded = [...MASTERS, "h1", "h2"] as const;
@@ -48,7 +48,7 @@ test("servers of 0.9 are refused with instructions for upgrading, and their dire
   await deployment.awaitLog(["h3"], INSTALL);
   await writers.awaitAnswers(limit);
   await deployment.crash("h3", old);
-  assert.equal(deployment.storedLevel("h3"), 9);
+  assert.equal(deployment.storedLevel("h3"), 10);
 
   writers.phase = "all upgraded";
   await deployment.restart("h3", MAIN);

@@ -1,5 +1,5 @@
 /**
- * A bank goes from 1 shard in one process to 12 on four hosts, while clients of this version and of 0.10 call, watch and
+ * A bank goes from 1 shard in one process to 12 on four hosts, while clients of this version and of 0.11 call, watch and
  * follow it. A host and the leading master are killed during splits. The clients have long timeouts, so no call may
  * fail.
  */

@@ -137,6 +137,6 @@ test("objects are upgraded one process at a time, and back, while clients pay", 
   const [ofRelease, ofToday] = await Promise.all(
     [old.main, MAIN].map((program) => deployment.run(program, "object export main")),
   );
-  assert.equal(ofRelease, ofToday?.replaceAll(/,"deleted":\[[^\]]*\]/g, ""));
+  assert.equal(ofRelease, ofToday);
   t.diagnostic(`${payers.reduce((all, payer) => all + payer.payments, 0)} payments`);
 });

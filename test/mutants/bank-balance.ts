@@ -84,7 +84,7 @@ const BUGS: readonly Mutant[] = [
     id: "reserved-host-takes-any-shard",
     file: "master/plan/placement/placement.ts",
     find: "if (reservation !== undefined) return reservation;",
-    replace: 'if (reservation?.kind === "reservedTooEarly") return reservation;',
+    replace: "void reservation;",
     invariant: "a reserved host gets replicas of shards that do not name its label (B11)",
   },
   {

@@ -44,8 +44,8 @@ export async function removeMaster(call: CliContext, word: string, flags: Master
 /**
  * Replaces a master. The order of the steps depends on the case:
  * - If the new master has a different address, the masters normally carry out the replacement themselves
- *   (master/members/requested-master-replacer.ts). Below feature level 10, this command adds the new master, and removes
- *   the old master when the new one is a voter.
+ *   (master/members/requested-master-replacer.ts). If the old master is no voter, this command adds the new master, and
+ *   removes the old master when the new one is a voter.
  * - If the old master is dead and the new voter would raise the quorum, the dead master is removed before the new one
  *   becomes a voter. For example, adding a fourth voter to three raises the quorum from 2 to 3.
  * - If the address is the same, as after the loss of a disk, the old master is removed first, because an address can

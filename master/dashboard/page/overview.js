@@ -24,11 +24,10 @@ import { NO_LEADER_VERDICT } from "./shared.js";
 /** With more hosts than this, the map shows small cells instead of cards. */
 const CARDS_MAX = 48;
 const HOST_LINES_MAX = 5;
-const OLDER_LEADER_VERDICT = { level: "idle", text: "No verdict: the leading master runs an older version" };
 
 export const overviewPage = {
   questions: () => ["overview"],
-  title: (_where, { verdict = OLDER_LEADER_VERDICT }) => verdict.text,
+  title: (_where, { verdict }) => verdict.text,
   render({ isStale }, answer) {
     const { head, notes, operations, names } = answer;
     const open = head.operationsOpen;
@@ -66,7 +65,7 @@ export const overviewPage = {
 };
 
 /** The masters' verdict, which `status` prints too. */
-function headline({ verdict = OLDER_LEADER_VERDICT, head, writesPerSecond, names }, isStale) {
+function headline({ verdict, head, writesPerSecond, names }, isStale) {
   const { level, text } = isStale ? NO_LEADER_VERDICT : verdict;
   const doing = head.operationsOpen > 0 && `${plural(head.operationsOpen, "operation")} in progress. `;
   const rate = writesPerSecond > 0 && `${plural(writesPerSecond, "write")} per second. `;

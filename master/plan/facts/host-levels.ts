@@ -10,7 +10,6 @@
  */
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import { isFeatureEnabled } from "../../db/index.js";
 import type { PlanView } from "../pass/types.js";
 
 /** The part of the planner's input that is needed to decide which feature level the hosts allow. */
@@ -37,8 +36,8 @@ export function isHostTooOld({ db, reports }: FeatureLevelView, hostId: HostId):
 }
 
 /**
- * Returns a note for operators if the host is too old, keeps the feature level from rising or waits for it,
- * including what to do about it. Otherwise returns an empty string.
+ * Returns a note for operators if the host is too old or keeps the feature level from rising, including
+ * what to do about it. Otherwise returns an empty string.
  */
 export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): string {
   const { db, reports } = view;
@@ -47,10 +46,7 @@ export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): st
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
   }
-  if (!holdsLevelBack(view, hostId)) {
-    if (report?.reserved === undefined || isFeatureEnabled(db, "commandsOf11")) return "";
-    return "gets no replicas before feature level 11: upgrade all masters and hosts, and resume a paused scheduler";
-  }
+  if (!holdsLevelBack(view, hostId)) return "";
   const isOld = report !== undefined && report.featureLevel < FEATURE_LEVEL_MAX;
   const todo = isOld ? `install version ${versionOfLevel(FEATURE_LEVEL_MAX)} or later` : "start it, or remove it";
   return `holds back feature level ${FEATURE_LEVEL_MAX}: ${todo}`;

@@ -246,7 +246,6 @@ const hostObstacleText = renderer<HostPlacementObstacle>({
   tooOld: "with a version that is too old",
   otherDataSet: "with an unregistered data set",
   reserved: "reserved for a label that the shard's rules do not name",
-  reservedTooEarly: "reserved, which needs feature level 11 (see versions in drumline status)",
   notCovered: "other than the one to cover",
   busy: "at the limit of incoming repairs",
   filling: "without capacity beyond their incoming transfers",

@@ -138,7 +138,7 @@ export function createNonBlockingNote(about: Finding["about"], text: string): Wa
 /** Why a host cannot take a replica. Two obstacles are the same if they have the same `kind` and `name`. */
 export type HostPlacementObstacle =
   | Case<"taken" | "notAdmitted" | "draining" | "tooOld" | "otherDataSet" | "notCovered", { name?: never }>
-  | Case<"reserved" | "reservedTooEarly" | "busy" | "filling" | "clearing", { name?: never }>
+  | Case<"reserved" | "busy" | "filling" | "clearing", { name?: never }>
   | Case<"state", { name: HostState }>
   | Case<"noRoom", { name: HostResourceName }>
   | Case<"noApp" | "otherRegion" | "filters" | "noLabel" | "sameLabel", { name: string }>;

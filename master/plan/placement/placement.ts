@@ -11,7 +11,6 @@ import { majorityOf } from "../../../shared/types/quorum.js";
 import {
   currentAndPlannedHostsOf,
   type HostRecord,
-  isFeatureEnabled,
   NEW_REPLICA_PLACEHOLDER_ID,
   type ReplicaLocation,
   type ShardSpec,
@@ -266,7 +265,7 @@ function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: Plac
 
 /**
  * Returns why the host's reservation keeps the shard away, or undefined if it does not. The host's report counts as well
- * as its record, because the record follows a pass later, and below feature level 11 not at all.
+ * as its record, because the record follows a pass later.
  */
 export function findReservationObstacle(
   ctx: PlanContext,
@@ -275,7 +274,6 @@ export function findReservationObstacle(
 ): HostPlacementObstacle | undefined {
   const reserved = ctx.view.reports.of(host.hostId)?.reserved;
   if (reserved === undefined && host.reserved === undefined) return undefined;
-  if (!isFeatureEnabled(ctx.view.db, "commandsOf11")) return { kind: "reservedTooEarly" };
   const isBarred = [{ reserved }, host].some((facts) => isReservedForOthers(facts, ctx.rules(spec)));
   return isBarred ? { kind: "reserved" } : undefined;
 }

@@ -8,7 +8,6 @@ import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.j
 import type { ShardSpec } from "../../db/index.js";
 import {
   explainShard,
-  featureLevelNoteLines,
   forecastDrain,
   forecastSpecChange,
   initialShardCount,
@@ -170,20 +169,4 @@ test("a reservation holds from the host's first report, before shard 0 has recor
   world.run(TIMING.warmUpMs);
   assert.equal(world.state.hosts.get("h3")?.reserved, undefined);
   assert.throws(() => world.createShard(), WHY);
-});
-
-test("below feature level 11, a reservation is not stored, and its host keeps its replicas but gets no others", () => {
-  const world = World.ready(3, [{}]);
-  world.commit({ kind: "setFeatureLevel", level: 10 });
-  reserve(world, 3);
-  join(world, 4);
-  world.run(30_000);
-  assert.equal(world.state.hosts.get("h3")?.reserved, undefined);
-  assert.equal(hostsOf(world, 1), "h1,h2,h3");
-  assert.throws(() => world.createShard({ voters: 1, placement: ["member=1;pool=big"] }), /needs feature level 11/);
-  assert.match(featureLevelNoteLines(world.view()).join(), /^h3:1: gets no replicas before feature level 11: upgrade/);
-  world.raiseFeatureLevel();
-  world.run(30_000);
-  assert.equal(hostsOf(world, 1), "h1,h2,h4");
-  assert.deepEqual(featureLevelNoteLines(world.view()), []);
 });

@@ -8,7 +8,7 @@
  * meant for those situations. The recovery is completed only by reports from hosts, so a new leading master can
  * continue the recovery.
  */
-import { isFeatureEnabled, type Operation, type ReplicaLocation } from "../../db/index.js";
+import type { Operation, ReplicaLocation } from "../../db/index.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { OperationPassResult } from "./operation-outcome.js";
@@ -73,10 +73,7 @@ function requestRecovery(
  * histories must never share a lineage, or neither would supersede the other. So each such attempt uses up a number.
  */
 function highestPossibleLineage({ ctx, operation }: RunningOperation, confirmed: number): number {
-  const { db } = ctx.view;
-  // Hosts before 0.11 accept only the survivor's own lineage.
-  if (!isFeatureEnabled(db, "commandsOf11")) return confirmed;
-  const attempts = db.history.filter(
+  const attempts = ctx.view.db.history.filter(
     ({ shardId, steps: [step] }) =>
       shardId === operation.shardId && step?.kind === "goOnAlone" && step.expectedLineage === confirmed,
   );

@@ -19,7 +19,7 @@ import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shar
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
 import type { LogEnd } from "../../../shared/types/replica-report.js";
-import { compareMembershipVersions, isFeatureEnabled, type ShardRecord, stepTargetOf } from "../../db/index.js";
+import { compareMembershipVersions, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
@@ -120,8 +120,7 @@ export function assessRecovery(
   const operation = ctx.view.db.operations.get(shard.operationId);
   // An operator who restores the shard has preferred the backup to these replicas.
   const isRestoring = operation?.kind === "makeUp" && stepTargetOf(operation, "goOnAlone") !== undefined;
-  const superseded =
-    isRestoring || !isFeatureEnabled(ctx.view.db, "commandsOf11") ? [] : findSupersededReplicas(ctx, shard);
+  const superseded = isRestoring ? [] : findSupersededReplicas(ctx, shard);
   const survivors = superseded.flatMap(({ hostId, replicaId, info }) => {
     if (info === undefined || ctx.isQuarantined(shard.shardId, replicaId)) return [];
     return survivorOf(ctx, shard, { hostId, replicaId, role: info.role }, true) ?? [];

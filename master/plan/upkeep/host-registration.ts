@@ -3,7 +3,7 @@
  * sets.
  */
 import type { HostId } from "../../../shared/types/ids.js";
-import { type HostFacts, type HostRecord, isFeatureEnabled, type MasterStateView } from "../../db/index.js";
+import type { HostFacts, HostRecord } from "../../db/index.js";
 import type { HostLevelReport } from "../../detect/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
@@ -17,7 +17,7 @@ export function planHostRegistrations(ctx: PlanContext): PlannedAction[] {
     const record = db.hosts.get(report.hostId);
     if (ctx.host(report.hostId)?.fresh !== true || record?.removed === true) continue;
     if (report.deploymentId !== db.deploymentId) continue;
-    const host = factsOf(db, report);
+    const host = factsOf(report);
     if (record !== undefined && isSame(record, host)) continue;
     const reason = record === undefined ? `new host ${host.hostId}` : `host ${host.hostId} changed`;
     actions.push(buildMasterCommandAction(0, { kind: "registerHost", host, atMs: wallClockMs }, reason));
@@ -60,11 +60,10 @@ function returns(ctx: PlanContext): PlannedAction[] {
   return [buildMasterCommandAction(0, { kind: "acknowledgeLoss", hostIds, acknowledged: false, reason, atMs }, reason)];
 }
 
-/** Until shard 0 can store a reservation, the host is registered without it, and placement.ts gives it no replicas. */
-function factsOf(db: MasterStateView, report: HostLevelReport): HostFacts {
+function factsOf(report: HostLevelReport): HostFacts {
   const { hostId, raftAddress, apiAddress, region, labels, reserved, apps, incarnation, dataSetId } = report;
   const facts = { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId };
-  return reserved !== undefined && isFeatureEnabled(db, "commandsOf11") ? { ...facts, reserved } : facts;
+  return reserved !== undefined ? { ...facts, reserved } : facts;
 }
 
 function isSame(known: HostRecord, now: HostFacts): boolean {

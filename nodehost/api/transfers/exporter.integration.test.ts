@@ -41,10 +41,8 @@ test("a replica without a quorum exports nothing, unless a stale export is asked
   const refused = { code: "DL_ERR_SHARD_NOT_READY", outcome: "rejected" };
   await assert.rejects(exportedBy(host), refused);
   await assert.rejects(host.syncRequestSnapshot(SHARD, { exportPath }, limit), refused);
-  // A host of 0.10 exports without a quorum, so the client must not even ask.
-  const asked = t.mock.method(host, "syncRequestSnapshot");
   await assert.rejects(client.requestSnapshot(SHARD, { exportPath }, limit), refused);
-  assert.deepEqual([asked.mock.callCount(), readdirSync(directory)], [0, []]);
+  assert.deepEqual(readdirSync(directory), []);
 
   assert.ok((await exportedBy(host, true)).includes("the last value"));
   await host.syncRequestSnapshot(SHARD, { exportPath, stale: true }, limit);

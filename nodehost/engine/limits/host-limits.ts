@@ -90,7 +90,6 @@ export class HostLimits implements ShardLimiterDeps {
         byTarget.set(target, counts);
       }
     }
-    // Only hosts of feature level 11 get this pulse, because the masters accept no limits below that level.
     for (const [target, counts] of byTarget) transport.pulse(target, { kind: "calls", counts });
     if (byTarget.size > 0) transport.flush();
   }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { LIMITS } from "../../../shared/limits.js";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { EPOCH_MS, ObjectShards } from "../../../test/kit/object-shards.js";
 import { StoredDataFindings } from "./findings.js";
 import { ReleaseCheck, type ReleaseCheckOptions, type ReleaseDataCheckReport } from "./release-check.js";
@@ -274,7 +274,7 @@ test("the check predicts what a shard does with added fields and with renames", 
     assert.deepEqual(summary(await rehearse(chunks, [{ ...Order, ...change } as ObjectDefinition, Till])), expected);
 
   const old = shardsOf();
-  old.level = PEER_FEATURE_LEVEL_MIN;
+  old.level = 10;
   await old.call("a", "book", [5]);
   const report = await rehearse(await old.snapshot(), [{ ...Order, initial: () => ({ euros: 0, fee: 1 }) }]);
   assert.deepEqual(summary(report), ["warning 1 object order. unfilled"]);

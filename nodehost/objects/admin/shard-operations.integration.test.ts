@@ -22,7 +22,7 @@ test("a page of an export counts the rows that it reads and leaves out", async (
   const exported: string[] = [];
   for (;;) {
     read.mock.resetCalls();
-    const records = await shards.operate(1, "export", { type: "album", after: exported.at(-1), exact: true });
+    const records = await shards.operate(1, "export", { type: "album", after: exported.at(-1) });
     assert.ok(
       read.mock.callCount() * ROW_BYTES <= 2 * EXPORT_PAGE_LIMITS.bytes,
       `${read.mock.callCount()} rows in one step`,

@@ -97,8 +97,7 @@ async function restored(chunks: readonly Uint8Array[]): Promise<ObjectMachine> {
 
 test("each object goes to one child with its rows, index entries, timers and failed work, which then runs once", async () => {
   const shards = await filled();
-  const recordsOf = (shardId: number) =>
-    shards.operate(shardId, "export", { type: "box", after: undefined, exact: true, withStamps: true });
+  const recordsOf = (shardId: number) => shards.operate(shardId, "export", { type: "box", after: undefined });
   const before = await recordsOf(1);
   await shards.split(1);
   await shards.world.run(2_000);

@@ -27,7 +27,6 @@ import {
   ON_BEHALF_TYPE_PREFIX,
 } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
-import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { checkHostMayListen } from "../../api/options/host-exposure.js";
 import { hostEnvOrDefault } from "../host-objects.js";
@@ -204,7 +203,7 @@ class Gateway {
     try {
       const { shards, slots } = await this.#peers.connection();
       const shardId = await this.#shardOf(slots, keyspace, key);
-      const isStranger = caller === undefined && this.#checksStrangers(shardId);
+      const isStranger = caller === undefined && this.#policy.isPublic;
       const routeOf = (timeoutMs: number): Route =>
         new Route(
           shards.of(keyspace),
@@ -227,11 +226,6 @@ class Gateway {
       endRequest?.();
       this.#waiting.endCall(socket);
     }
-  }
-
-  /** True if anonymous callers get the rule for browser clients, which hosts know from feature level 11 on. */
-  #checksStrangers(shardId: ShardId): boolean {
-    return this.#policy.isPublic && this.#host.featureLevelOf(shardId) >= REQUIRED_FEATURE_LEVELS.commandsOf11;
   }
 
   #addCall(call: Pick<ObjectCall, "shardId" | "type" | "key">): () => void {

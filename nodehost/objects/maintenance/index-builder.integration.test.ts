@@ -288,7 +288,7 @@ test("the count of left-out objects falls with a command, a removal and correcte
   await shards.call("k0", "put", [{ team: "a" }]);
   await shards.operate(1, "amend", { type: "user", key: "k1", action: "remove", dryRun: false });
   assert.equal(failed(), 598);
-  const records = (await shards.operate(1, "export", { type: "user", after: undefined, exact: true })).slice(0, 3);
+  const records = (await shards.operate(1, "export", { type: "user", after: undefined })).slice(0, 3);
   const copies = records.map((record) => ({ ...record, key: `copy ${record.key}` }));
   assert.deepEqual(await shards.operate(1, "import", { records: copies, replace: false, mode }), new Uint8Array(3));
   assert.equal(failed(), 600);

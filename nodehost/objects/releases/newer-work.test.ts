@@ -116,7 +116,7 @@ test("after a rollback, newer work is listed, is not tried again, and runs when 
   assert.deepEqual(await take(7_200_000), []);
   assert.deepEqual(await listed(), waiting);
 
-  const [record] = await shards.operate(1, "export", { type: "till", after: undefined, exact: true, withStamps: true });
+  const [record] = await shards.operate(1, "export", { type: "till", after: undefined });
   for (const timeMs of [record?.wakeAt, record?.timers?.[0]?.time]) assert.ok(Number(timeMs) < shards.now);
 
   await deploy(3);

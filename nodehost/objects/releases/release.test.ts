@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { encodeShapesEntry } from "../state/formats/shapes.js";
 
@@ -102,7 +102,7 @@ test("a type without objects may be renamed, unless old code still creates one",
 });
 
 test("names without a definition at the first run of level 11 are a baseline", async () => {
-  const shards = await withAccount(PEER_FEATURE_LEVEL_MIN);
+  const shards = await withAccount(10);
   await deploy(shards, Other);
   shards.level = FEATURE_LEVEL_MAX;
   await deploy(shards, Other);

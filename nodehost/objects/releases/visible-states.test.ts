@@ -5,7 +5,7 @@ import { exportShard, importRecords } from "../../../shared/client/objects/trans
 import { defineObject, type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { all } from "../../../test/kit/data-model.js";
 import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -87,7 +87,7 @@ test("a deleted field stays deleted, even if old code writes the object in betwe
 
 test("the fields at the first run of level 11 are a baseline, and below that level nothing is recorded", async () => {
   const shards = new ObjectShards([Limited]);
-  shards.level = PEER_FEATURE_LEVEL_MIN;
+  shards.level = 10;
   await shards.call("a", "drop", ["limit"]);
   assert.equal(shards.machine().shapes.number, 0);
   assert.deepEqual(shards.machine().find("account", "a")?.state, { balance: 0 });
@@ -329,7 +329,7 @@ test("a new keyspace with newer code fills in the fields that were added after a
   }
 
   const older = new ObjectShards([Plain]);
-  older.level = PEER_FEATURE_LEVEL_MIN;
+  older.level = 10;
   await importRecords(exported, importTargetOf(older.operate.bind(older)));
   assert.deepEqual(
     await all(exportShard(older.operate.bind(older), 1, undefined)),

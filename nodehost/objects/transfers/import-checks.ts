@@ -3,8 +3,6 @@ import { invalidArgument } from "../../../shared/input/arguments.js";
 import { initialStateAtLoadOf, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type CollectionRowCounts,
-  EFFECT_COUNT_KEY,
-  REPLY_COUNT_KEY,
   type ShardOperationSignatures,
   TIMER_COUNT_KEY,
 } from "../../../shared/objects/operations.js";
@@ -12,13 +10,13 @@ import { findSpelledValue, hasSpelledValue, isPlainContainer } from "../../../sh
 import type { PlainObject } from "../../../shared/objects/value.js";
 import type { ReplicaPort } from "../ports/replica-port.js";
 import { initialStateOf } from "../releases/initial-fields.js";
-import { countAwaitedReplies, countTimers } from "../state/apply-import.js";
+import { countTimers } from "../state/apply-import.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { exportedRevisionOf } from "./revision.js";
 import { collectionSizesOf } from "./row-transfer.js";
 
-/** Counts the rows and the work that each of these objects would lose if an import replaced it. */
+/** Counts the rows and the timers that each of these objects would lose if an import replaced it. */
 export function countReplaceable(
   replica: ReplicaPort,
   { objects, withTimers }: ShardOperationSignatures["sizes"][0],
@@ -31,8 +29,6 @@ export function countReplaceable(
     if (ifRevision !== undefined && ifRevision !== exportedRevisionOf(machine, replica.lineage(), stored)) return [];
     return [
       ...collectionSizesOf(stored),
-      [EFFECT_COUNT_KEY, machine.effectsOf(object).length],
-      [REPLY_COUNT_KEY, countAwaitedReplies(machine, object)],
       ...(withTimers ? [[TIMER_COUNT_KEY, countTimers(machine, object)] as const] : []),
     ];
   });

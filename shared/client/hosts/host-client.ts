@@ -509,7 +509,6 @@ export class HostClient {
     if (snapshot.compactionOverhead === 0)
       throw invalidArgument("compactionOverhead is 0, expected at least 1: leave it out to use the replica's setting");
     const { exportPath = "", stale = false, compactionOverhead = 0 } = snapshot;
-    if (exportPath !== "" && !stale) await this.catchUpForExport(shardId, options);
     const request = { shardId, exportPath, stale, compactionOverhead, timeoutMs };
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.requestSnapshot,

@@ -1,7 +1,4 @@
-/**
- * An export begins with a linearizable read, which proves that the replica has all acknowledged writes. A host of
- * version 0.10 exports even if that read fails, so clients make such a read themselves before they ask for an export.
- */
+/** An export begins with a linearizable read, which proves that the replica has all acknowledged writes. */
 import { errorText, isOpError, OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 

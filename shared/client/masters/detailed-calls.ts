@@ -123,7 +123,7 @@ export class DetailedMasterCalls {
     const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1)
       throw invalidArgument(`count is ${count}, expected an integer of at least 1`);
-    const limits = await limitsFieldOf(ask, options);
+    const limits = limitsFieldOf(options);
     const request = {
       key,
       app,
@@ -213,7 +213,7 @@ export class DetailedMasterCalls {
     const shardIds = await Promise.all(existingShards.map((shard) => resolveShardRef(ask, shard)));
     const members = membersAndPlacementToWire(options);
     const count = shards === "auto" ? { defaulted: [...members.defaulted, "shards"] } : { shards };
-    const limits = await limitsFieldOf(ask, options);
+    const limits = limitsFieldOf(options);
     const request = { name, app, ...members, ...count, ...limits, shardIds, dryRun: options.dryRun === true };
     const { keyspace, created, plan } = await ask(MASTER_SERVICE.createKeyspace, request);
     return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };

@@ -270,7 +270,7 @@ export class MasterClient {
     const ask = this.#link.ask(options, MASTER_OPTIONS.changeShard);
     const request = {
       ...changeOf(options),
-      ...(await limitsFieldOf(ask, options)),
+      ...limitsFieldOf(options),
       shardId: await resolveShardRef(ask, shard),
       revision: options.revision ?? 0,
     };
@@ -284,7 +284,7 @@ export class MasterClient {
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
     MASTER_OPTIONS.selection.require("changeShards", selection);
     const ask = this.#link.ask(options, MASTER_OPTIONS.changeShards);
-    const request = { ...changeOf(options), ...(await limitsFieldOf(ask, options)) };
+    const request = { ...changeOf(options), ...limitsFieldOf(options) };
     const changed = await updateSelectedShards(ask, selection, request);
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
@@ -463,7 +463,7 @@ export class MasterClient {
     const members = changeOf(options);
     const fields = shards === undefined ? members.fields : [...members.fields, "shards"];
     const growth = { shards: shards === "auto" ? 0 : (shards ?? 0), allowPause: allowPause === true };
-    const limits = await limitsFieldOf(ask, options);
+    const limits = limitsFieldOf(options);
     return (await ask(MASTER_SERVICE.changeKeyspace, { ...members, ...growth, ...limits, fields, name })).plan;
   }
 
@@ -590,7 +590,7 @@ export class MasterClient {
 
   /**
    * Adds a master like `addMaster`. When it has caught up, it takes the vote of the running master at `oldAddress`,
-   * which is removed. Resolves as soon as the masters have recorded the request. Needs feature level 10.
+   * which is removed. Resolves as soon as the masters have recorded the request.
    */
   async replaceMaster(oldAddress: string, raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
     return await this.#changeMasters({ action: "replace", raftAddress, replaces: oldAddress }, options);

@@ -195,14 +195,14 @@ export interface MastersStatus {
   readonly reason: string;
   /** Number of hosts in each state. */
   readonly hosts: Readonly<Record<string, number>>;
-  /** The state of the whole deployment, as `status` and the dashboard show it. Absent if the master runs 0.10. */
+  /** The state of the whole deployment, as `status` and the dashboard show it. */
   readonly verdict?: {
     /** "ok", "busy" (an intended change), "warn", "bad", or "idle" (no shards). */
     readonly level: string;
     readonly text: string;
   };
   readonly shards: number;
-  /** Number of shards in each state, without deleted ones. Empty if no leading master answers, or if it runs 0.10. */
+  /** Number of shards in each state, without deleted ones. Empty if no leading master answers. */
   readonly shardStates?: Readonly<Record<string, number>>;
   /** Shards that are neither healthy nor unavailable. `shardStates` tells them apart. */
   readonly shardsDegraded: number;

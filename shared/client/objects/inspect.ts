@@ -33,7 +33,7 @@ export async function inspectObject(
   shardId: ShardId,
   object: { readonly type: string; readonly key: string },
 ): Promise<ObjectInspection> {
-  const inspection = await operate(shardId, "inspect", { ...object, withGivenUp: true });
+  const inspection = await operate(shardId, "inspect", object);
   const { state, waiting, failing, timers, effects, givenUp, ...rest } = inspection;
   return {
     ...object,

@@ -2,10 +2,9 @@
 import { OpError } from "../../errors.js";
 import {
   type CallShardOperation,
-  EFFECT_COUNT_KEY,
   type EncodedRecord,
-  REPLY_COUNT_KEY,
   TIMER_COUNT_KEY,
+  WORK_COUNT_KEYS,
 } from "../../objects/operations.js";
 import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
@@ -38,7 +37,7 @@ export async function checkNothingIsLost(
   const sizes = await operate(shardId, "sizes", { objects, withTimers });
   for (const [at, { record, place, covered }] of replacements.entries()) {
     for (const [name, size] of sizes[at] ?? []) {
-      if (size === 0 || name === EFFECT_COUNT_KEY || name === REPLY_COUNT_KEY || covered.includes(name)) continue;
+      if (size === 0 || WORK_COUNT_KEYS.includes(name) || covered.includes(name)) continue;
       if (dropRows && name !== TIMER_COUNT_KEY) continue;
       const [lost, option] =
         name === TIMER_COUNT_KEY

@@ -43,7 +43,7 @@ export async function* exportTimerRecords(
   { type, key, timers = [], hasMoreTimers }: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
   for (let page: TimerPage = { timers, hasMore: hasMoreTimers === true }; page.hasMore;) {
-    page = await operate(shardId, "timers", { type, key, after: page.timers.at(-1)?.name, withStamps: true });
+    page = await operate(shardId, "timers", { type, key, after: page.timers.at(-1)?.name });
     if (page.timers.length > 0) yield { type, key, ...decodeTimerFields(page.timers) };
   }
 }

@@ -12,7 +12,6 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { isOpError } from "../../errors.js";
 import type { CallShardOperation, ObjectRecord } from "../../objects/operations.js";
 import { DuplicateDetector } from "./duplicate-detector.js";
-import { inspectObject } from "./inspect.js";
 import { exportShard, type ImportOptions, importRecords } from "./transfer.js";
 
 const Room = defineObject("room", {
@@ -262,24 +261,4 @@ test("an export that reads ahead has each row once, in records that are the page
       (await shards.operate(1, "rows", request)).map(([key]) => key),
     );
   }
-});
-
-test("transfers send what the hosts and clients of 0.10 read, although this version ignores it", async () => {
-  const { shards, load } = open();
-  await load([room("a", { collections: { messages: { rows: [{ key: 1, value: 1, version: 1 }] } } })]);
-  await shards.call("a", "plan", [1_001, 1]);
-  const seen: Record<string, unknown> = {};
-  const operate: CallShardOperation = async (shardId, name, argument) => {
-    const result = await shards.operate(shardId, name, argument);
-    const flags = Object.entries(Object(argument)).filter(([, value]) => value === true);
-    seen[name] = result === true || flags.map(([flag]) => flag).join();
-    return result;
-  };
-  const records = await all(exportShard(operate, 1, "room"));
-  await inspectObject(operate, 1, { type: "room", key: "a" });
-  await importRecords(records, importTargetOf(operate), { replace: true, dryRun: true, onWarning() {} });
-  assert.deepEqual(seen, {
-    ...{ export: "exact,withStamps,withDeleted", timers: "withStamps", inspect: "withGivenUp", sizes: "" },
-    ...{ checkImport: true, stage: true, status: "", setTimers: "" },
-  });
 });

@@ -190,7 +190,7 @@ function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
       records: Math.floor(pages * EXPORT_PAGE_LIMITS.records),
       bytes: Math.floor(weight * EXPORT_PAGE_LIMITS.bytes),
     };
-    const page = { type, after, exact: true, withStamps: true, withDeleted: true, ...limits } as const;
+    const page = { type, after, withDeleted: true, ...limits } as const;
     const answer = byBytes.carry(weight, operate(shardId, "export", page), weightOf);
     return window.carry(pages, answer, pagesIn);
   };

@@ -1,7 +1,7 @@
 /**
  * The session in which one client proposes the writes of `KvClient` to one shard. Concurrent writes share a command batch
  * (codec/command-batch.ts), which is one proposal. Several batches are in flight at a time, each with its own series id.
- * If the shard cannot apply batches, as below feature level 11, the writes are proposed one by one without a session.
+ * If the shard cannot apply batches, the writes are proposed one by one without a session.
  *
  * Invariants:
  * - A batch moves to another session, or is proposed without one, only if no attempt can have been applied.

@@ -488,7 +488,7 @@ export class ShardClient {
         });
         const session = { shardId, clientId, seriesId, respondedTo };
         if (appliesBatches) return session;
-        // A host of 0.10 opens a session anyway. If it cannot be closed, it stays until it is evicted.
+        // A host without a replica opens a session anyway. If it cannot be closed, it stays until it is evicted.
         if (clientId) close(session, { timeoutMs: CLOSE_SESSIONS_MS }, mayRetryInSession).catch(() => {});
         return undefined;
       },

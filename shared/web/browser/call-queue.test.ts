@@ -24,7 +24,7 @@ function open(t: TestContext, stepMs: number, objectsPerStep = Number.POSITIVE_I
     }
     assert.ok([...queues.values()].flat().length <= 64);
   };
-  const welcome = { openCalls: 64, messageBytes: 100_000, takesDates: true };
+  const welcome = { openCalls: 64, messageBytes: 100_000 };
   const calls = new BrowserCallQueue({ welcome, timeMs: 0, reason: "", flush } as unknown as GatewayLink);
   const call = (key: string, args = NOTHING, name = "say"): void => {
     const one = { key, startMs: nowMs, tookMs: 0, result: "open", hasRun: false };

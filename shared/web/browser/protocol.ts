@@ -90,10 +90,6 @@ export interface WelcomeMessage {
   readonly messageBytes: number;
   readonly messagesPerSecond: number;
   readonly openCalls: number;
-  /** Browser clients of 0.10 need these flags to use the options of `follow`, Dates in arguments, and `ping`. */
-  readonly hasFollowOptions?: true;
-  readonly takesDates?: true;
-  readonly takesPings?: true;
 }
 
 /**

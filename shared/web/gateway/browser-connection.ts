@@ -127,15 +127,12 @@ export class BrowserConnection {
     socket.on("drain", () => this.#resumeSending());
     this.send({
       kind: "welcome",
-      takesDates: true,
-      takesPings: true,
       caller,
       timeMs: route.time(),
       heartbeatMs,
       messageBytes,
       messagesPerSecond,
       openCalls,
-      hasFollowOptions: true,
     });
   }
 

@@ -231,7 +231,7 @@ class Feed implements FollowPosition {
   }
 
   async #watchAs(caller: string): Promise<void> {
-    const query = tailQueryOf({ ...this.#followed, namesReaders: true });
+    const query = tailQueryOf(this.#followed);
     for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
       const tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
       if (!this.#adopt(tail)) return;

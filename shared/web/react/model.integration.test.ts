@@ -72,7 +72,7 @@ class Socket extends EventTarget {
     model.socket = this;
     this.#model = model;
     this.#user = model.cookie;
-    this.#replies = [{ kind: "welcome", caller: this.#user, timeMs: 0, hasFollowOptions: true, ...LIMITS }];
+    this.#replies = [{ kind: "welcome", caller: this.#user, timeMs: 0, ...LIMITS }];
   }
 
   send(data: Uint8Array): void {

@@ -5,7 +5,6 @@ import { KvClient } from "../../../nodehost/kv.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { connectWithAccess } from "../../../shared/client/objects/connect.js";
-import { kvAppend } from "../../kit/kv-keyspace.js";
 import { seedsOf } from "../../kit/volume.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
@@ -145,34 +144,6 @@ test("KvClient uses the `propose` that an application has put on a ShardClient",
   const propose = t.mock.method(client, "propose");
   await run.system.world.until(new KvClient(client, run.shardOf("propose")).put("key", "value"));
   assert.equal(propose.mock.callCount(), 1);
-});
-
-test("below feature level 11, KvClient proposes neither a session nor a batch", async (t) => {
-  const run = await LoadRun.open(1, { hosts: 3 });
-  const shardId = run.shardOf("propose");
-  const hosts = run.system.hostMachines.map(({ host }) => defined(host, "a host"));
-  for (const host of hosts) t.mock.method(host, "featureLevelOf", () => 10);
-  const kv = new KvClient((await openClient(run, 0)).client, shardId);
-  const applied = (): number => Math.max(...hosts.map((host) => host.appliedIndex(shardId)));
-  const before = applied();
-  const lengths = await run.system.world.until(Promise.all([1, 2, 3, 4, 5].map(() => kv.append("key", "x"))));
-  assert.deepEqual([lengths, applied() - before], [[1, 2, 3, 4, 5], 5]);
-});
-
-test("below feature level 11, a session cannot make replicas store more results than those of 0.10 do", async (t) => {
-  const run = await LoadRun.open(1, { hosts: 3 });
-  const { world, apiAddresses, hostMachines } = run.system;
-  const shardId = run.shardOf("propose");
-  const host = (await openClient(run, 0)).client.host(defined(apiAddresses[0], "an address"));
-  const opened = await world.until(host.openSession(shardId));
-  const propose = (ahead: number) => {
-    const session = { ...opened, seriesId: opened.respondedTo + ahead };
-    return world.until(host.propose(shardId, kvAppend("key", "x"), { session }));
-  };
-  await propose(256);
-  for (const machine of hostMachines) t.mock.method(defined(machine.host, "a host"), "featureLevelOf", () => 10);
-  await propose(16);
-  await assert.rejects(propose(17), { code: "DL_ERR_SHARD_NOT_READY", outcome: "rejected" });
 });
 
 test("a client's first write does not wait for its connection to a frozen leader", async () => {

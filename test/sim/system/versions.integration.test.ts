@@ -30,8 +30,8 @@ const PUT = encodeKvCommand({ op: "put", key: encodeKvText("a"), value: encodeKv
 type Version = keyof typeof OLDER | "today";
 
 const OLDER = {
-  "0.9": { version: "0.9.0", featureLevel: 9 },
   "0.10": { version: "0.10.0", featureLevel: 10 },
+  "0.11": { version: "0.11.0", featureLevel: 11 },
 } as const;
 const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL_MAX)} or later`;
 
@@ -115,7 +115,7 @@ class Deployment {
     const process = this.cluster.newProcess(this.cluster.machine(number));
     const nats = this.#bus(number);
     const { reportIntervalMs, peerEvidenceMs: peerSilenceMs } = TIMING;
-    const older = version === "today" ? "0.10" : version;
+    const older = version === "today" ? "0.11" : version;
     const client = olderMasterClient(OLDER[older], {
       bus: nats,
       env: process.env,
@@ -157,10 +157,10 @@ class Deployment {
 }
 
 test("the level rises with the last host, and hosts keep it without their masters", async () => {
-  const deployment = await Deployment.begin(["today", "today", "0.10"]);
-  assert.equal(deployment.level, 10);
-  assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [10, 10]);
-  assert.equal(await deployment.storedLevel(0), 10, "0.10 can still open the directory");
+  const deployment = await Deployment.begin(["today", "today", "0.11"]);
+  assert.equal(deployment.level, 11);
+  assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [11, 11]);
+  assert.equal(await deployment.storedLevel(0), 11, "0.11 can still open the directory");
   const note = `holds back feature level ${FEATURE_LEVEL_MAX}: ${INSTALL}`;
   assert.deepEqual(featureLevelNoteLines(deployment.view), [`host-2.sim:7500: ${note}`]);
   assert.deepEqual(
@@ -172,7 +172,7 @@ test("the level rises with the last host, and hosts keep it without their master
   deployment.stop(2);
   await deployment.startMaster();
   await deployment.run();
-  assert.equal(deployment.level, 10, "a silent host with members may return as it was");
+  assert.equal(deployment.level, 11, "a silent host with members may return as it was");
   await deployment.start(2, "today");
   await deployment.run(3 * TIMING.reportIntervalMs);
   assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL_MAX));
@@ -185,15 +185,15 @@ test("the level rises with the last host, and hosts keep it without their master
 });
 
 test("a host outside the upgrade window gets no replicas, keeps the level at the floor, and is reported with instructions for upgrading", async () => {
-  const deployment = await Deployment.begin(["today", "today", "today", "0.9"]);
-  assert.deepEqual([deployment.level, await deployment.storedLevel(0)], [10, 10]);
+  const deployment = await Deployment.begin(["today", "today", "today", "0.10"]);
+  assert.deepEqual([deployment.level, await deployment.storedLevel(0)], [11, 11]);
   await assert.rejects(deployment.createShard(4), /with a version that is too old/);
   assert.match(
     featureLevelNoteLines(deployment.view).join("\n"),
-    /^host-3\.sim:7500: refused by other hosts: it runs version 0\.9\.0, .* install version 0\.10 or later$/,
+    /^host-3\.sim:7500: refused by other hosts: it runs version 0\.10\.0, .* install version 0\.11 or later$/,
   );
   assert.equal(new Set(await deployment.write()).size, 1, "the other hosts work");
-  await deployment.start(SPARE, "0.10");
+  await deployment.start(SPARE, "0.11");
   await deployment.run();
   assert.equal(deployment.level, PEER_FEATURE_LEVEL_MIN);
   await deployment.start(SPARE, "today");
@@ -202,22 +202,22 @@ test("a host outside the upgrade window gets no replicas, keeps the level at the
 });
 
 test("a paused scheduler keeps the level; a removed host, or a dead one without members, does not", async () => {
-  const deployment = await Deployment.begin(["0.10", "today", "today"]);
-  await deployment.start(SPARE, "0.10");
+  const deployment = await Deployment.begin(["0.11", "today", "today"]);
+  await deployment.start(SPARE, "0.11");
   deployment.stop(0);
   await deployment.run();
   assert.equal(deployment.view.db.placedCounts.get(deployment.hostId(0)) ?? 0, 0, "its member was replaced");
-  assert.equal(deployment.level, 10, "the spare host is old");
+  assert.equal(deployment.level, 11, "the spare host is old");
   const scheduler = { kind: "setScheduler", reason: "", atMs: 0 } as const;
   await deployment.commit({ ...scheduler, paused: true });
   await deployment.start(SPARE, "today");
   await deployment.run();
-  assert.equal(deployment.level, 10);
+  assert.equal(deployment.level, 11);
   await deployment.commit({ ...scheduler, paused: false });
   await deployment.run(TIMING.reportIntervalMs);
   assert.equal(deployment.level, FEATURE_LEVEL_MAX);
 
-  const other = await Deployment.begin(["0.10", "today", "today"]);
+  const other = await Deployment.begin(["0.11", "today", "today"]);
   other.stop(0);
   await other.commit({ kind: "removeHost", hostId: other.hostId(0), reason: "", atMs: 0 });
   await other.run();
@@ -241,14 +241,14 @@ test("new masters wait for a host before they raise the level, so old hosts can 
 
 test("after the level has risen, an old host gets no replicas", async () => {
   const deployment = await Deployment.begin(["today", "today", "today"]);
-  await deployment.start(SPARE, "0.10");
+  await deployment.start(SPARE, "0.11");
   await deployment.run();
   await assert.rejects(deployment.createShard(4), /with a version that is too old/);
   deployment.stop(2);
   await deployment.run();
   assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 0);
   assert.deepEqual(featureLevelNoteLines(deployment.view), [
-    `host-3.sim:7500: refused by other hosts: it runs version 0.10.0, feature level ${FEATURE_LEVEL_MAX} is in force; ${INSTALL}`,
+    `host-3.sim:7500: refused by other hosts: it runs version 0.11.0, feature level ${FEATURE_LEVEL_MAX} is in force; ${INSTALL}`,
   ]);
   await deployment.start(SPARE, "today");
   await deployment.run();
@@ -256,12 +256,12 @@ test("after the level has risen, an old host gets no replicas", async () => {
 });
 
 test("an old host that is connected when the level rises gets no further entry, until it is upgraded", async () => {
-  const deployment = await Deployment.begin(["today", "today", "0.10"]);
+  const deployment = await Deployment.begin(["today", "today", "0.11"]);
   await deployment.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL_MAX });
   await deployment.run();
   const [first = 0, second, old = 0] = await deployment.write();
   assert.ok(first === second && old < first, `applied ${first}, ${second} and ${old}`);
-  await deployment.start(2, "0.10");
+  await deployment.start(2, "0.11");
   await deployment.run();
   assert.ok(deployment.cluster.host(2).appliedIndex(SHARD) <= old);
   assert.match(deployment.warnings.join("\n"), new RegExp(`a peer refuses this host.*DL_ERR_VERSION.*${INSTALL}`));
@@ -272,10 +272,10 @@ test("an old host that is connected when the level rises gets no further entry, 
 
 test("whatever the order of upgrades, returns and crashes: no host is at the new level while an old member runs", async () => {
   for (const seed of seedsOf(1, 30)) {
-    const deployment = await Deployment.begin(["0.10", "0.10", "0.10"], seed);
+    const deployment = await Deployment.begin(["0.11", "0.11", "0.11"], seed);
     const { world } = deployment.cluster;
     /** The version that is installed on each machine, also while its host is down. */
-    const installed: Version[] = ["0.10", "0.10", "0.10"];
+    const installed: Version[] = ["0.11", "0.11", "0.11"];
     while (deployment.level < FEATURE_LEVEL_MAX) {
       const number = world.random.int(HOSTS.length);
       const dice = world.random.int(10);
@@ -283,14 +283,14 @@ test("whatever the order of upgrades, returns and crashes: no host is at the new
       else if (dice < 3) deployment.stop(number);
       else {
         // Operators go back only while another host keeps the way open.
-        const mayReturn = installed.some((version, other) => other !== number && version === "0.10");
-        installed[number] = dice === 3 && mayReturn ? "0.10" : "today";
+        const mayReturn = installed.some((version, other) => other !== number && version === "0.11");
+        installed[number] = dice === 3 && mayReturn ? "0.11" : "today";
         await deployment.start(number, installed[number]);
       }
       await deployment.run(world.random.int(2 * TIMING.downMs));
       const highest = Math.max(deployment.level, ...deployment.levelsOfHosts().map((level) => level ?? 0));
       assert.ok(
-        highest < FEATURE_LEVEL_MAX || !installed.includes("0.10"),
+        highest < FEATURE_LEVEL_MAX || !installed.includes("0.11"),
         `seed ${seed}: the new level with ${installed}`,
       );
     }
@@ -303,12 +303,12 @@ test("without masters a shard has the lowest level of its members' hosts, and th
   const levels = () => HOSTS.map((number) => cluster.machine(number).host?.featureLevelOf(SHARD));
   for (const number of [0, 1]) await world.until(cluster.openHost(number));
   const process = cluster.newProcess(cluster.machine(2));
-  const factories = { ...process.factories, transport: olderTransport(OLDER["0.10"], process.factories.transport) };
+  const factories = { ...process.factories, transport: olderTransport(OLDER["0.11"], process.factories.transport) };
   await world.until(cluster.openHost(2, { ...process, factories }));
-  assert.deepEqual(levels(), [10, 10, 10], "no replica runs");
+  assert.deepEqual(levels(), [11, 11, 11], "no replica runs");
   await cluster.startKv(3);
   await world.run(2_000);
-  assert.deepEqual(levels().slice(0, 2), [10, 10]);
+  assert.deepEqual(levels().slice(0, 2), [11, 11]);
 
   await world.until(cluster.host(0).level.keep(FEATURE_LEVEL_MAX));
   assert.equal((await world.until(readIdentity(cluster.machine(0).disk, "/data")))?.featureLevel, FEATURE_LEVEL_MAX);

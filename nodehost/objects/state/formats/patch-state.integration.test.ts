@@ -22,7 +22,10 @@ const CURRENT = { ...changesModule, ...valueModule };
 async function previousCodec(): Promise<typeof CURRENT> {
   const { home } = await oldBuild();
   const load = (path: string) => import(pathToFileURL(join(home, "dist", path)).href);
-  return { ...(await load("nodehost/objects/state/draft.js")), ...(await load("shared/objects/value.js")) };
+  return {
+    ...(await load("nodehost/objects/state/formats/state-changes.js")),
+    ...(await load("shared/objects/value.js")),
+  };
 }
 
 const PREVIOUS = await previousCodec();

@@ -1,12 +1,12 @@
 /**
- * M22: masters lift a deployment to feature level 10 before they do anything else, because they have no rules for a lower
+ * M22: masters lift a deployment to feature level 11 before they do anything else, because they have no rules for a lower
  * level. So below that level shard 0 has no host and no joint configuration, and no master sends a request.
  */
 import { textOf } from "../ledger.js";
 import { textOfRequest } from "../tap.js";
 import type { Invariant, Sight } from "./invariant.js";
 
-const FLOOR = 10;
+const FLOOR = 11;
 
 export function m22({ system, fail }: Sight): Invariant {
   return {
