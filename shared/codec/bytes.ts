@@ -11,6 +11,8 @@ export class MalformedError extends Error {
 const utf8Encoder = new TextEncoder();
 const utf8Decoder = new TextDecoder("utf-8", { fatal: true });
 const TWO_32 = 4294967296;
+/** Up to this length, copying an ASCII string is faster than the encoder, which allocates a buffer for each string. */
+const COPIED_TEXT_MAX = 64;
 
 /**
  * Returns a copy that has the same class as `bytes`, so a Buffer stays a Buffer. `bytes.slice()` would not do, because
@@ -132,9 +134,23 @@ export class ByteWriter {
 
   /** Writes the length in bytes as a u16, and then the string in UTF-8. */
   text(value: string): this {
+    if (value.length <= COPIED_TEXT_MAX && this.#asciiText(value)) return this;
     const encoded = utf8Encoder.encode(value);
     if (encoded.length > 0xffff) throw new MalformedError(`text of ${encoded.length} bytes, at most 65535`);
     return this.u16(encoded.length).bytes(encoded);
+  }
+
+  /** Like `text`, but appends nothing and returns false unless the string is ASCII. */
+  #asciiText(value: string): boolean {
+    this.#grow(2 + value.length);
+    for (let i = 0; i < value.length; i++) {
+      const code = value.charCodeAt(i);
+      if (code > 0x7f) return false;
+      this.#bytes[this.#length + 2 + i] = code;
+    }
+    this.u16(value.length);
+    this.#length += value.length;
+    return true;
   }
 
   /** Overwrites four bytes that were written before. */

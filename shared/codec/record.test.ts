@@ -62,3 +62,14 @@ test("an unknown word, a wrong presence byte and an overlong list are refused", 
   assert.equal(decode(list(bool), flags(LIST_ITEMS_MAX)).length, LIST_ITEMS_MAX);
   assert.throws(() => decode(list(bool), flags(LIST_ITEMS_MAX + 1)), MalformedError);
 });
+
+test("a string is stored as UTF-8, whether or not it is short and ASCII", () => {
+  for (const value of ["", "host-1", "a\x7f", "a\x80", "zone-é", "a😀", "x".repeat(64), "x".repeat(300)]) {
+    const length = Buffer.alloc(2);
+    length.writeUInt16LE(Buffer.byteLength(value));
+    assert.equal(
+      encode(pair(text, bool), [value, true]),
+      `${length.toString("hex")}${Buffer.from(value).toString("hex")}01`,
+    );
+  }
+});
