@@ -5,9 +5,9 @@
  * as {"$object": …}, so every value comes back as it was.
  *
  * An object without a prototype is written as {"$object": [[key, value]]}. A hole in an array is written as
- * {"$undefined": "hole"}, and a Date as {"$object": "2030-01-01T00:00:00.000Z"}. These three forms reuse existing tags,
- * because a new tag would change the meaning of existing exports, and older versions would read the new tag as a plain
- * object.
+ * {"$undefined": "hole"}, a Date as {"$object": "2030-01-01T00:00:00.000Z"}, and a Buffer as
+ * {"$bytes": {"buffer": base64}}. These four forms reuse existing tags, because a new tag would change the meaning of
+ * existing exports, and older versions would read the new tag as a plain object.
  */
 
 import { escapeJsonForDisplay, parseJsonStrictly } from "../codec/json-text.js";
@@ -20,7 +20,7 @@ import { epochMsOfDate, hasNullPrototype, isDate, isMap, isSet } from "./value-k
 /** Each tag, with a description of its valid content for error messages. */
 const TAGS: ReadonlyMap<string, string> = new Map([
   ["$bigint", "a string of digits"],
-  ["$bytes", "a string in base64"],
+  ["$bytes", 'a string in base64, or {"buffer": such a string}'],
   ["$map", "an array of [key, value] in which no key occurs twice"],
   ["$set", "an array in which no value occurs twice"],
   ["$undefined", "true"],
@@ -48,7 +48,12 @@ class WrongValue extends Error {}
 
 /** Writes a state, argument or answer as one line of JSON. */
 export function valueToJson(value: unknown): string {
-  return escapeJsonForDisplay(isOrdinaryJson(value) ? JSON.stringify(value) : jsonOf(value));
+  return escapeJsonForDisplay(isOrdinaryJson(value) ? JSON.stringify(value) : jsonOf(value, true));
+}
+
+/** Like `valueToJson`, but writes a Buffer like any other byte array, because callers over HTTP know no difference. */
+export function answerToJson(value: unknown): string {
+  return escapeJsonForDisplay(isOrdinaryJson(value) ? JSON.stringify(value) : jsonOf(value, false));
 }
 
 /** True if `JSON.stringify`, which is much faster, returns the same text as `jsonOf`. */
@@ -63,20 +68,22 @@ function isOrdinaryJson(value: unknown): boolean {
   return true;
 }
 
-function jsonOf(value: unknown): string {
-  const list = (items: Iterable<unknown>): string => `[${Array.from(items, jsonOf).join(",")}]`;
+function jsonOf(value: unknown, keepsBuffers: boolean): string {
+  const inner = (item: unknown): string => jsonOf(item, keepsBuffers);
+  const list = (items: Iterable<unknown>): string => `[${Array.from(items, inner).join(",")}]`;
   if (value === undefined) return '{"$undefined":true}';
   if (typeof value === "bigint") return `{"$bigint":"${value}"}`;
+  if (keepsBuffers && Buffer.isBuffer(value)) return `{"$bytes":{"buffer":"${value.toString("base64")}"}}`;
   if (isBytes(value)) return `{"$bytes":"${Buffer.from(value).toString("base64")}"}`;
   if (isMap(value)) return `{"$map":${list(value)}}`;
   if (isSet(value)) return `{"$set":${list(value)}}`;
   if (Array.isArray(value)) {
-    return `[${Array.from(value, (item, at) => (at in value ? jsonOf(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
+    return `[${Array.from(value, (item, at) => (at in value ? inner(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
   }
   if (isDate(value)) return Number.isNaN(epochMsOfDate(value)) ? "null" : `{"$object":"${isoOf(value)}"}`;
   if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
   if (hasNullPrototype(value)) return `{"$object":${list(Object.entries(value))}}`;
-  const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
+  const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${inner(item)}`);
   return tagOf(value) === undefined ? `{${properties.join(",")}}` : `{"$object":{${properties.join(",")}}}`;
 }
 
@@ -127,6 +134,10 @@ function revive(json: unknown, path: unknown[]): unknown {
     return content;
   }
   if (tag === "$undefined" && content === true) return undefined;
+  if (tag === "$bytes" && isPlain(content) && Object.keys(content).length === 1) {
+    const { buffer } = content;
+    if (typeof buffer === "string" && isBase64(buffer)) return Buffer.from(buffer, "base64");
+  }
   const value = typeof content === "string" ? scalarOf(tag, content) : collectionOf(tag, content, inner);
   if (value !== undefined) return value;
   const place = path.length === 0 ? "" : ` at ${path.map((key) => `[${JSON.stringify(key)}]`).join("")}`;

@@ -8,7 +8,7 @@
  *   integer     varint of its magnitude
  *   text        varint length, UTF-8
  *   text16      varint length, UTF-16; used for text with half of a surrogate pair
- *   bytes       varint length, bytes
+ *   bytes       varint length, bytes; the length of a Buffer is padded (see below)
  *   bigint      its hexadecimal digits, as text
  *   array, set  varint count, then the values
  *   object      varint count, then for each property its name (text without a tag) and its value
@@ -19,6 +19,10 @@
  *
  * Dictionaries and holes are written only with the option `exact`. Otherwise a dictionary is written as an object, and
  * a hole as undefined.
+ *
+ * The varint of a Buffer's length ends with a needless zero byte: 0x82 0x00 instead of 0x02. A reader that knows no
+ * Buffer, such as a browser or version 0.11, reads the same length and returns a Uint8Array. So one encoded answer
+ * serves all clients, which a tag of its own would not.
  */
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
@@ -421,12 +425,21 @@ export class ValueWriter {
     if (strict) this.checkWhole(value);
     if (Array.isArray(value)) this.#array(value);
     else if (isPlain(value)) this.#record(value);
-    else if (isBytes(value)) this.u8(ValueTag.Bytes).blob(value);
+    else if (isBytes(value)) this.#byteArray(value);
     else if (isMap(value)) this.#map(value);
     else if (isSet(value)) this.#set(value);
     else if (isDate(value)) this.#date(epochMsOfDate(value));
     else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}: ${ALLOWED}`);
     return this;
+  }
+
+  #byteArray(value: Uint8Array): void {
+    this.u8(ValueTag.Bytes).varint(value.length);
+    if (Buffer.isBuffer(value)) {
+      this.#length -= 1;
+      this.u8((this.#bytes[this.#length] as number) | 0x80).u8(0);
+    }
+    this.raw(value);
   }
 
   #date(timeMs: number): void {
@@ -508,6 +521,8 @@ export class ValueReader {
   readonly #bytes: Buffer;
   #at = 0;
   #depth = 0;
+  /** If false, a Buffer is read as a Uint8Array, as version 0.11 reads it. */
+  keepsBuffers = true;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -658,7 +673,7 @@ export class ValueReader {
       case ValueTag.Text16:
         return Buffer.from(this.blob()).toString("utf16le");
       case ValueTag.Bytes:
-        return new Uint8Array(this.blob());
+        return this.#byteArray();
       case ValueTag.BigInt:
         return this.#bigint();
       case ValueTag.NegativeBigInt:
@@ -727,6 +742,17 @@ export class ValueReader {
     const mayBeReserved = this.#bytes[this.#at] === "__proto__".length;
     if (mayBeReserved && this.skips("__proto__")) throw new MalformedError("a value has the key __proto__");
     this.skipBlob();
+  }
+
+  #byteArray(): Uint8Array {
+    const start = this.#at;
+    const view = this.blob();
+    const lengthEnd = this.#at - view.length - 1;
+    if (lengthEnd === start || this.#bytes[lengthEnd] !== 0 || !this.keepsBuffers) return new Uint8Array(view);
+    // `Buffer.from` would use Node's pool, so a state would keep a whole slab alive, and `buffer` would show other data.
+    const copy = Buffer.alloc(view.length);
+    copy.set(view);
+    return copy;
   }
 
   #number(): number {

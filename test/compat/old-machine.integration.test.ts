@@ -11,6 +11,7 @@ import { gunzipSync } from "node:zlib";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { SnapshotFrameParser } from "../../nodehost/objects/state/snapshot.js";
 import { TableCache } from "../../nodehost/objects/table/table-cache.js";
+import { defineObject, encodeValue } from "../../nodehost/objects.js";
 import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
@@ -81,6 +82,22 @@ for (const release of releasesWith(RECORDING)) {
     }
   });
 }
+
+test("the previous release reads a Buffer as a Uint8Array, and its replicas agree with this build about it", async (t) => {
+  const bytes = Buffer.from("cafe", "hex");
+  const commands = { keep: ({ state }: { state: object }, value: unknown) => Object.assign(state, { value }) };
+  const shards = new ObjectShards([defineObject("box", { initial: () => ({ value: null }), commands })]);
+  shards.level = PREVIOUS_LEVEL;
+  const update = t.mock.method(shards.machine(), "update");
+  for (const value of [bytes, [bytes], new Map([[1, bytes]])]) await shards.call("a", "keep", [value]);
+  await shards.call("b", "keep", [bytes]);
+  for (const follower of (await loadMachines()).map((make) => make())) {
+    follower.update(update.mock.calls.flatMap((call) => call.arguments[0]));
+    assert.equal(await follower.getHash(), await shards.machine().getHash());
+  }
+  const old = await import(pathToFileURL(join((await oldBuild()).home, "dist/shared/objects/value.js")).href);
+  assert.deepEqual(old.decodeValue(encodeValue({ bytes }, "an answer")), { bytes: Uint8Array.of(0xca, 0xfe) });
+});
 
 for (const seed of seedsOf(3, 40)) {
   test(`the previous release and this build give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {

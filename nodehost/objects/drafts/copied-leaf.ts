@@ -12,7 +12,7 @@ export class CopiedLeaf extends DraftPart {
   constructor(original: Date | Uint8Array, parent: DraftPart, key: unknown) {
     super(parent, key);
     this.original = original;
-    this.standIn = isBytes(original) ? new Uint8Array(original) : copyValue(original);
+    this.standIn = isBytes(original) && !Buffer.isBuffer(original) ? new Uint8Array(original) : copyValue(original);
   }
 
   get content(): object {

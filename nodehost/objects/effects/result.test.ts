@@ -55,7 +55,7 @@ test("an instance in a result is stored by toJSON, or by its enumerable data pro
   const shared = instance({ a: 1 });
   const pairs: [unknown, unknown][] = [
     [{ items: [{ price: decimal }] }, { items: [{ price: "1.5" }] }],
-    [result, { rows: [{ id: 1, at: AT, bytes: Uint8Array.of(1), ratio: null }], _parsers: [undefined], _id: 7 }],
+    [result, { rows: [{ id: 1, at: AT, bytes: Buffer.of(1), ratio: null }], _parsers: [undefined], _id: 7 }],
     [new URL("https://example.com/a"), "https://example.com/a"],
     [error, { name: "RangeError", message: "too far", cause: { name: "Error", message: "why" }, status: 400 }],
     [new Map([[decimal, new Set([shared])]]), new Map([["1.5", new Set([{ a: 1 }])]])],
@@ -98,7 +98,7 @@ test("what a state can hold keeps its form, also beside an instance", async () =
     { value: () => "hidden" },
   );
   const given = [Buffer.of(1), Rows.of(1), plain, 2n, undefined, AT];
-  const stored = [Uint8Array.of(1), [1], { a: 1 }, 2n, undefined, AT];
+  const stored = [Buffer.of(1), [1], { a: 1 }, 2n, undefined, AT];
   assert.deepEqual(await endOf(() => given), stored);
   assert.deepEqual(await endOf(() => [given, instance({})]), [stored, {}]);
 });

@@ -19,7 +19,7 @@ import {
   followCollection,
   parseFollowOptions,
 } from "../../../shared/objects/follow.js";
-import { valueToJson } from "../../../shared/objects/json.js";
+import { answerToJson } from "../../../shared/objects/json.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -67,7 +67,7 @@ export async function runFindAsJson(
   let chars = 0;
   const target = { type: call.type, index: call.name, rounds: createIndexRetrySchedule(timeoutMs) };
   for await (const hit of findAcrossShards(createFindPageReaders(route, shardIds, successors), target, options)) {
-    const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
+    const json = answerToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the hits have over ${FOUND_CHARS_MAX} characters: lower the limit`);
@@ -120,7 +120,7 @@ export async function* streamFollowedRowsAsEvents(
     isRemoved = true;
   };
   for await (const row of followCollection(transport, followed, position, { onTail, onRemoved })) {
-    yield { index: formatFollowCursor(position.born, row.key), json: valueToJson({ key: row.key, value: row.value }) };
+    yield { index: formatFollowCursor(position.born, row.key), json: answerToJson({ key: row.key, value: row.value }) };
   }
   if (isRemoved && reader.isAccepted()) yield { name: REMOVED, index: REMOVED, json: "{}" };
 }

@@ -4,7 +4,7 @@ import { UnknownCaller } from "../../../shared/access/index.js";
 import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
 import { type ErrorCode, type ErrorReason, isOpError, OpError } from "../../../shared/errors.js";
 import { isRefusal } from "../../../shared/objects/define.js";
-import { valueToJson } from "../../../shared/objects/json.js";
+import { answerToJson } from "../../../shared/objects/json.js";
 
 /** Time after which a client should repeat a request that failed for a transient reason. */
 export const RETRY_AFTER_SECONDS = 1;
@@ -54,7 +54,7 @@ const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknown
 /** Converts an error or a `Refusal` to the status, headers and body of an HTTP response. */
 export function failureOf(thrown: unknown): HttpErrorResponse {
   if (isRefusal(thrown)) {
-    const json = valueToJson({ refusal: thrown.code, data: thrown.data });
+    const json = answerToJson({ refusal: thrown.code, data: thrown.data });
     return { status: 409, headers: {}, json, isTransient: false };
   }
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", undefined, { outcome: "unknown" });

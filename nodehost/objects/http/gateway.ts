@@ -19,7 +19,7 @@ import { errorText, isOpError } from "../../../shared/errors.js";
 import { NUMBER, OptionTable, STRING, STRINGS } from "../../../shared/input/option-table.js";
 import { isRefusal } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
-import { valueToJson } from "../../../shared/objects/json.js";
+import { answerToJson } from "../../../shared/objects/json.js";
 import {
   ANONYMOUS_CALLER,
   type ObjectAnswer,
@@ -219,7 +219,7 @@ class Gateway {
         const answer = await this.#hangUps.call(shardId, socket, ({ timeoutMs, signal }) =>
           this.#call(routeOf(timeoutMs), call, request, signal),
         );
-        this.#send(exchange, { status: 200, json: valueToJson(unwrapAnswer(answer) ?? null) });
+        this.#send(exchange, { status: 200, json: answerToJson(unwrapAnswer(answer) ?? null) });
       }
     } finally {
       endCall?.();
@@ -348,7 +348,7 @@ async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): 
   // The first value comes from a linearizable read, so it is always current. A reader that connects again therefore
   // needs no Last-Event-ID.
   for await (const { value, index } of route.watch(call.shardId, encodeWatchQuery(call), signal)) {
-    if (!signal.aborted) yield { index, json: valueToJson(unwrapAnswer(decodeWatchAnswer(value, index)) ?? null) };
+    if (!signal.aborted) yield { index, json: answerToJson(unwrapAnswer(decodeWatchAnswer(value, index)) ?? null) };
   }
 }
 

@@ -521,6 +521,8 @@ export abstract class BaseObjectMachine {
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
     // The children of a split would lack the change.
     assert(this.#split.phase === SplitPhase.Open, "a frozen shard applies no outcomes");
+    // A replica of version 0.11 stores a Buffer as a Uint8Array, and all replicas must store the same bytes.
+    r.keepsBuffers = shardSupports(this.#level, "buffers");
     const entry = new OutcomesEntryReader(r, this.#index, kind, this.#shared);
     let refused: readonly number[] = EMPTY_LIST;
     this.#replayBytes += entry.count * REPLAY.outcomeBytes;

@@ -70,7 +70,7 @@ test("the browser codec rejects the integers that a host rejects, and reads the 
     const bytes = Uint8Array.of(tag, ...rest);
     assert.deepEqual(
       valueOrRefusal(() => decodeBrowserValue(bytes)),
-      valueOrRefusal(() => new ValueReader(bytes).value()),
+      valueOrRefusal(() => Object.assign(new ValueReader(bytes), { keepsBuffers: false }).value()),
     );
   });
   await fc.assert(property, { seed: 1, numRuns: 1_000 });

@@ -17,7 +17,7 @@ import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { type CommandContext, defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { encodeValue, type PlainObjectOrArray, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, shardSupports } from "../../../shared/types/features.js";
 import { describe, differenceOf, isSame, stored, UNSTORABLE } from "./model.js";
 import { Command } from "./program.js";
 
@@ -80,7 +80,8 @@ export class Differential {
     machine.update([
       { index: 1, cmd: encodeFeatureLevelEntry(random.int(3) === 0 ? PEER_FEATURE_LEVEL_MIN : FEATURE_LEVEL_MAX) },
     ]);
-    const maker = new Command(random.int(2 ** 32), makesDates);
+    const makesBuffers = shardSupports(machine.level, "buffers");
+    const maker = new Command(random.int(2 ** 32), makesDates, makesBuffers);
     const isWide = random.int(WIDE_ONE_IN) === 0;
     this.#initial = isWide ? maker.wideInitial(SMALL_ENTRIES_MAX) : maker.initial();
     const first = stored(this.#initial);
@@ -88,8 +89,9 @@ export class Differential {
     let run = new OutcomeBuilder(machine, OBJECT, 1);
     for (let left = (isWide ? COMMANDS_MAX : 1) + random.int(COMMANDS_MAX); left > 0; left--) {
       const commandSeed = random.int(2 ** 32);
-      const expected = onPlain(new Command(commandSeed, makesDates), stored(plain) as object);
-      if (this.#onDraft(new Command(commandSeed, makesDates), run, expected)) plain = stored(expected.state) ?? first;
+      const expected = onPlain(new Command(commandSeed, makesDates, makesBuffers), stored(plain) as object);
+      if (this.#onDraft(new Command(commandSeed, makesDates, makesBuffers), run, expected))
+        plain = stored(expected.state) ?? first;
       if (left > 1 && random.int(2) === 0) {
         checkSame(stored(run.state(this.#definition)), plain, "the state within a batch");
         continue;

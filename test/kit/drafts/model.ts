@@ -63,11 +63,11 @@ function describeProperty(owner: object, kind: string, key: string | symbol, own
 }
 
 /**
- * A storable value as the next command finds it, by the manual: a part that is in it twice becomes two, and a Buffer a
- * Uint8Array.
+ * A storable value as the next command finds it, by the manual: a part that is in it twice becomes two.
  */
 export function stored(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
+  if (Buffer.isBuffer(value)) return Buffer.from(value);
   if (ArrayBuffer.isView(value)) return new Uint8Array(value as Uint8Array);
   if (isDate(value)) return new Date(value.getTime());
   if (isMap(value)) return new Map([...value].map(([key, part]) => [stored(key), stored(part)]));

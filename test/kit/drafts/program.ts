@@ -79,6 +79,8 @@ export class Command {
   isHuge = false;
   readonly #random: Random;
   readonly #makesDates: boolean;
+  /** Below feature level 12, a state does not keep the type of a Buffer. */
+  readonly #makesBuffers: boolean;
   /** Parts that the command keeps in variables. They may have left the state since. */
   readonly #held: object[] = [];
   /** Iterators of Maps and Sets that the command has begun. They stay valid across changes. */
@@ -86,7 +88,8 @@ export class Command {
   #root: object = {};
   #isPlain = false;
 
-  constructor(seed: number, makesDates = false) {
+  constructor(seed: number, makesDates = false, makesBuffers = false) {
+    this.#makesBuffers = makesBuffers;
     this.#makesDates = makesDates;
     this.#random = seededRandom(seed);
   }
@@ -170,7 +173,7 @@ export class Command {
     const make = this.#one(8) ? FOREIGN : OWN;
     if (kind < 12) return this.#object(depth - 1, this.#one(3) ? Object.create(null) : make.object());
     if (kind < 15) return this.#array(depth - 1, make);
-    if (kind === 17) return this.#hold(this.#one(3) ? Buffer.from([1, 2]) : make.bytes());
+    if (kind === 17) return this.#hold(this.#one(3) && this.#makesBuffers ? Buffer.from([1, 2]) : make.bytes());
     const collection = kind === 15 ? make.map() : make.set();
     for (let left = this.#random.int(3); left > 0; left--) {
       if ("add" in collection) collection.add(this.#value(depth - 1));

@@ -17,7 +17,7 @@ import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { LIMITS } from "../../../../shared/limits.js";
 import { deadlinePassedError } from "../../../../shared/objects/deadline.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../../shared/objects/port.js";
-import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
+import { encodeValue, ValueReader, type ValueWriter } from "../../../../shared/objects/value.js";
 import { isSafeUint } from "../../../../shared/types/ids.js";
 import type { AnsweredCall } from "../formats/outcome.js";
 import { type AnswerCallerBinding, answerOfCall, callResultOfAnswer } from "../formats/outcome.js";
@@ -301,6 +301,18 @@ export function callFingerprintOf({
   return (args.length <= TABLE_CRC_BYTES_MAX ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
 }
 
+/** Clients of 0.11 send a Buffer as a Uint8Array, and a key that they have used must still find its answer. */
+function fingerprintWithoutBuffersOf(call: ObjectCall): number | undefined {
+  const r = new ValueReader(call.args);
+  r.keepsBuffers = false;
+  try {
+    return callFingerprintOf({ ...call, args: encodeValue(r.value(), "the arguments") });
+  } catch {
+    // Malformed arguments are not those of the stored call.
+    return undefined;
+  }
+}
+
 function sizeOf({ value }: AnsweredCall): number {
   return value.length + ANSWER_BYTES;
 }
@@ -363,7 +375,7 @@ const CLIENT_CHARS_MAX = 64;
  */
 export function storedAnswerOrError(
   answers: Pick<StoredAnswers, "find">,
-  { id, binding }: { readonly id: CallId; readonly binding: AnswerCallerBinding },
+  { id, binding, call }: { readonly id: CallId; readonly binding: AnswerCallerBinding; readonly call?: ObjectCall },
   what: string,
   now: number,
 ): ObjectAnswer | OpError | undefined {
@@ -372,7 +384,8 @@ export function storedAnswerOrError(
     (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
   if (known !== undefined && known !== "late") {
     const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
-    if (!isOther) return callResultOfAnswer(answerOfCall(known), known.index);
+    if (!isOther || (call !== undefined && known.fingerprint === fingerprintWithoutBuffersOf(call)))
+      return callResultOfAnswer(answerOfCall(known), known.index);
     const difference = "the object, the command or the arguments differ, if only in the order of their properties";
     return new OpError("DL_ERR_CALL_ID_REUSED", `${what}: ${difference}`);
   }
