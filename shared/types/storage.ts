@@ -20,6 +20,12 @@ export const CREATE_DISK_STATE_MACHINE = Symbol.for("drumline.createOnDisk");
 export const ESTIMATE_STATE_BYTES = Symbol.for("drumline.estimateBytes");
 
 /**
+ * The key of a method of object shards. It returns the part of the estimated size that no command can delete, such as
+ * remembered idempotency keys. `maxBytes` does not count that part.
+ */
+export const BOOKKEEPING_BYTES = Symbol.for("drumline.bookkeepingBytes");
+
+/**
  * The key of a method that the built-in state machines have. The method returns the cost of replaying all commands
  * applied so far. The cost is in bytes: a cost of N means that the replay takes as long as loading a snapshot of N
  * bytes.
@@ -32,6 +38,7 @@ export const VERIFY_CHECKSUMS = Symbol.for("drumline.checkData");
 /** The optional methods with which a state machine estimates the size of its data and the cost of replaying its log. */
 export interface SizedStateMachine {
   [ESTIMATE_STATE_BYTES]?(): number;
+  [BOOKKEEPING_BYTES]?(): number;
   [REPLAY_COST_BYTES]?(): number;
 }
 

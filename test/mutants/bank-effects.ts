@@ -109,7 +109,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "disk-forgets-attempts",
     file: "nodehost/objects/state/disk-mirror.ts",
-    find: "        this.#table.set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));\n",
+    find: "        this.#set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));\n",
     replace: "",
     invariant: "a replica on disk has an older state of an effect after a restart",
   },

@@ -23,7 +23,7 @@ import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { RequestState } from "../requests/requests.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 import { CallRate } from "./call-rate.js";
-import { statedSizeOf } from "./shard-size.js";
+import { limitedSizeOf, statedSizeOf } from "./shard-size.js";
 
 /** The size of a shard on disk is read at most once in this time, because reading it takes a call of LMDB. */
 const DISK_SIZE_CACHE_MS = 2;
@@ -188,9 +188,9 @@ export class ShardLimiter implements CallLimiter {
   #size(): number {
     const { rsm, snapshotter, working, isRestoring } = this.#replica;
     if (!working || isRestoring) return this.#sizeBytes;
-    if (!rsm.onDisk) this.#sizeBytes = statedSizeOf(rsm.machine) ?? snapshotter.newest?.sizeBytes ?? 0;
+    if (!rsm.onDisk) this.#sizeBytes = limitedSizeOf(rsm.machine) ?? snapshotter.newest?.sizeBytes ?? 0;
     else if (this.#deps.now() >= this.#sizeExpiresMs) {
-      this.#sizeBytes = statedSizeOf(rsm.machine) ?? this.#deps.directoryBytesOf(this.#replica);
+      this.#sizeBytes = limitedSizeOf(rsm.machine) ?? this.#deps.directoryBytesOf(this.#replica);
       this.#sizeExpiresMs = this.#deps.now() + DISK_SIZE_CACHE_MS;
     }
     return this.#sizeBytes;

@@ -1,6 +1,6 @@
-/** Says how large a shard is. Reports show this size, and `maxBytes` limits it. */
+/** Says how large a shard is. Reports show this size, and `maxBytes` limits the part that callers can delete. */
 import { MEMORY_USE, type MemoryReportingStateMachine } from "../../../shared/types/heap.js";
-import { ESTIMATE_STATE_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
+import { BOOKKEEPING_BYTES, ESTIMATE_STATE_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
 import type { StateMachine } from "../../rsm/state-machine.js";
 
 /** An empty `kv` has a size too, because the masters read 0 as "not measured yet". */
@@ -28,4 +28,10 @@ export function statedSizeOf(machine: Machine | undefined): number | undefined {
     // A size is no reason to stop a replica. The host falls back to the size of the snapshot or the directory.
     return undefined;
   }
+}
+
+/** Returns the stated size that `maxBytes` limits. */
+export function limitedSizeOf(machine: Machine | undefined): number | undefined {
+  const bytes = statedSizeOf(machine);
+  return bytes && Math.max(0, bytes - (machine?.[BOOKKEEPING_BYTES]?.() ?? 0));
 }

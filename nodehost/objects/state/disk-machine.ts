@@ -13,7 +13,7 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { HAS_FREE_PAGES } from "../../../shared/types/capacity.js";
 import { STORE_COMMIT_THRESHOLD_BYTES, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import { DISK_SHARD_OBJECT_CACHE } from "../../../shared/types/heap.js";
-import { ESTIMATE_STATE_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
+import { BOOKKEEPING_BYTES, ESTIMATE_STATE_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type {
   OnDiskStateMachine,
   OnDiskStateMachineEnv,
@@ -58,6 +58,11 @@ const FULLNESS = { writes: 1, waits: 2 };
  * tasks and answers (`workBytes`).
  */
 const WORK_SHARE = 1 / 2;
+/**
+ * LMDB does not tell which pages hold which records, and its pages are partly empty. This factor errs on the high side,
+ * so that `maxBytes` does not charge a tenant for records that it cannot delete.
+ */
+const PAGE_BYTES_PER_RECORD_BYTE = 2.5;
 
 /** The options of an object state machine that keeps its tables on disk. */
 export interface DiskMachineOptions extends ObjectMachineOptions {
@@ -89,6 +94,8 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
    */
   #mirror: DiskMirror | undefined;
   #durableIndex = 0;
+  /** Like the used pages, it follows the commits, and not the entries that are applied. */
+  #bookkeepingBytes = 0;
   #writing: Promise<void> | undefined;
   /**
    * True while the store has the tables of objects and rows. A retired shard (the parent of a finished split) discards
@@ -130,6 +137,15 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
     return this.#mirror === undefined ? 0 : (this.#disk?.usedBytes ?? 0);
   }
 
+  [BOOKKEEPING_BYTES](): number {
+    return this.#bookkeepingBytes;
+  }
+
+  #estimateBookkeepingBytes(mirror: DiskMirror): number {
+    const { start = 0, end = 0 } = this.changeLog ?? {};
+    return PAGE_BYTES_PER_RECORD_BYTE * (mirror.recordBytes + this.data.keys.recordBytes + end - start);
+  }
+
   async [VERIFY_CHECKSUMS](signal: AbortSignal): Promise<void> {
     await this.#disk?.checkRecords(signal);
   }
@@ -169,6 +185,7 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
     mirror.adopt(this.smallParts());
     this.#mirror = mirror;
     this.#durableIndex = this.index;
+    this.#bookkeepingBytes = this.#estimateBookkeepingBytes(mirror);
     return this.index;
   }
 
@@ -327,11 +344,13 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
       this.#hasTables = false;
     }
     const mirror = this.#mirror;
-    let index = 0;
+    let [index, bookkeepingBytes] = [0, 0];
     await disk.write(true, () => {
       index = this.index;
       this.#change(() => mirror.update(this.smallParts()));
+      bookkeepingBytes = this.#estimateBookkeepingBytes(mirror);
     });
+    this.#bookkeepingBytes = bookkeepingBytes;
     this.#account.weigh(disk.changedBytes, disk.changedPageBytes);
     if (!this.#hasTables && this.#openViews === 0 && disk.isMostlyFree) await this.#replaceFile(disk);
     this.#durableIndex = index;

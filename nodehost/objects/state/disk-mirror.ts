@@ -14,6 +14,8 @@ import { writeTask } from "./stores/task-store.js";
 
 /** The table's prefixes, in the order in which their frames appear in a snapshot. */
 const PREFIXES = ["head", "clients", "tasks", "sent", "givenUp"];
+/** What LMDB and the table add to the key and the value of a record. */
+const RECORD_BYTES = 27;
 const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 
 /** Keeps a copy of the in-memory parts of a state machine, such as its tasks and stored answers, in a table on disk. */
@@ -22,6 +24,8 @@ export class DiskMirror {
   readonly #writer = new ValueWriter();
   /** The in-memory parts of the state, as they were last written to the table or loaded from the table. */
   #copied: ShardStateWithoutTables | undefined;
+  /** The size of the table's records, once `snapshot` has read them. */
+  recordBytes = 0;
 
   constructor(table: Table<string>) {
     this.#table = table;
@@ -36,7 +40,9 @@ export class DiskMirror {
       yield bytesOfRow(this.#frame(writeSnapshotHead, { ...initial, ...NONE }));
     for (const prefix of PREFIXES) {
       for (const key of this.#table.keys(prefix, {}, Number.POSITIVE_INFINITY)) {
-        yield bytesOfRow(this.#table.get(prefix, key) ?? "");
+        const frame = this.#table.get(prefix, key) ?? "";
+        this.recordBytes += recordBytesOf(key, frame);
+        yield bytesOfRow(frame);
       }
     }
   }
@@ -48,7 +54,7 @@ export class DiskMirror {
 
   update(parts: ShardStateWithoutTables): void {
     const { tasks = [], sent = [], givenUp = [] } = this.#copied ?? {};
-    this.#table.set("head", "", this.#frame(writeSnapshotHead, { ...parts, ...NONE }));
+    this.#set("head", "", this.#frame(writeSnapshotHead, { ...parts, ...NONE }));
     this.#updateClients(parts);
     this.#updateList("tasks", [tasks, parts.tasks], ({ id }) => id, writeTask);
     this.#updateList("sent", [sent, parts.sent], ({ number }) => number, writeSentMessage);
@@ -65,13 +71,13 @@ export class DiskMirror {
       const old = gone.get(key);
       gone.delete(key);
       if (hasSameForm && old !== undefined && isSame(old, client)) continue;
-      this.#table.set(
+      this.#set(
         "clients",
         key,
         this.#frame((w) => writeClientAnswers(w, client, version), client),
       );
     }
-    for (const key of gone.keys()) this.#table.delete("clients", key);
+    for (const key of gone.keys()) this.#set("clients", key, undefined);
   }
 
   /**
@@ -90,14 +96,21 @@ export class DiskMirror {
       const now = after[kept];
       if (now === item) kept += 1;
       else if (now === undefined || numberOf(now) !== numberOf(item))
-        this.#table.delete(prefix, encodeSortableNumber(numberOf(item)));
+        this.#set(prefix, encodeSortableNumber(numberOf(item)), undefined);
       else {
-        this.#table.set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));
+        this.#set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));
         kept += 1;
       }
     }
     for (const item of after.slice(kept))
-      this.#table.set(prefix, encodeSortableNumber(numberOf(item)), this.#frame(write, item));
+      this.#set(prefix, encodeSortableNumber(numberOf(item)), this.#frame(write, item));
+  }
+
+  /** Writes a frame, or deletes it if `frame` is undefined. */
+  #set(prefix: string, key: string, frame: string | undefined): void {
+    this.recordBytes += recordBytesOf(key, frame) - recordBytesOf(key, this.#table.get(prefix, key));
+    if (frame === undefined) this.#table.delete(prefix, key);
+    else this.#table.set(prefix, key, frame);
   }
 
   #frame<Item>(write: (w: ValueWriter, item: Item) => unknown, item: Item): string {
@@ -107,6 +120,10 @@ export class DiskMirror {
     w.endFrame(start);
     return latin1Of(w.since(0));
   }
+}
+
+function recordBytesOf(key: string, frame: string | undefined): number {
+  return frame === undefined ? 0 : RECORD_BYTES + key.length + frame.length;
 }
 
 function keyOf({ caller, name }: ClientAnswersSnapshot): string {

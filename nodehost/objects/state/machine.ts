@@ -28,7 +28,7 @@ import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } f
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import type { SplitCostFactors } from "../../../shared/types/replica-report.js";
 import { PASSES_SIZE_LIMIT } from "../../../shared/types/shard-limits.js";
-import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
+import { BOOKKEEPING_BYTES, ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import {
   type ConcurrentStateMachine,
   ON_SEALED,
@@ -114,9 +114,10 @@ import {
   writeSnapshot,
   writeSnapshotHead,
 } from "./snapshot.js";
-import { ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./stores/change-log.js";
+import { CHANGE_LOG_PREFIX, ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./stores/change-log.js";
 import { GivenUpEffects, writeGivenUpEffect } from "./stores/given-up-effects.js";
 import { Outbox } from "./stores/outbox.js";
+import { KEY_ORDER_ROW_PREFIX, KEY_ROW_PREFIX } from "./stores/remembered-keys.js";
 import {
   createMemoryTables,
   type MemoryTables,
@@ -954,6 +955,11 @@ export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateM
   [ESTIMATE_STATE_BYTES](): number {
     const { objects, rows } = this.memory;
     return objects.footprint.encodedBytes + rows.footprint.encodedBytes;
+  }
+
+  [BOOKKEEPING_BYTES](): number {
+    const { rows } = this.memory;
+    return rows.encodedBytesOf(KEY_ROW_PREFIX) + rows.encodedBytesOf(KEY_ORDER_ROW_PREFIX) + rows.encodedBytesOf(CHANGE_LOG_PREFIX);
   }
 
   [MEMORY_USE](): StateMachineMemory {

@@ -11,6 +11,8 @@ import type { Table, TableView, ValueCodec } from "./port.js";
 interface Prefix {
   readonly rows: Map<string, string>;
   readonly order: SortedKeys;
+  /** This prefix's part of the footprint's `encodedBytes`. */
+  encodedBytes: number;
 }
 
 /** The in-memory table of a shard's rows. */
@@ -28,6 +30,10 @@ export class MemoryRowTable implements Table<string> {
     return this.#footprints;
   }
 
+  encodedBytesOf(prefix: string): number {
+    return this.#prefixes.get(prefix)?.encodedBytes ?? 0;
+  }
+
   get(prefix: string, key: string): string | undefined {
     return this.#prefixes.get(prefix)?.rows.get(key);
   }
@@ -35,14 +41,14 @@ export class MemoryRowTable implements Table<string> {
   set(prefix: string, key: string, value: string): boolean {
     let found = this.#prefixes.get(prefix);
     if (found === undefined) {
-      found = { rows: new Map(), order: new SortedKeys() };
+      found = { rows: new Map(), order: new SortedKeys(), encodedBytes: 0 };
       this.#prefixes.set(prefix, found);
     }
     const before = found.rows.get(key);
-    this.#count(prefix, key, value, 1);
+    found.encodedBytes += this.#count(prefix, key, value, 1);
     found.rows.set(key, value);
     if (before === undefined) found.order.add(key);
-    else this.#count(prefix, key, before, -1);
+    else found.encodedBytes += this.#count(prefix, key, before, -1);
     return before === undefined;
   }
 
@@ -50,7 +56,7 @@ export class MemoryRowTable implements Table<string> {
     const found = this.#prefixes.get(prefix);
     const value = found?.rows.get(key);
     if (found === undefined || value === undefined) return false;
-    this.#count(prefix, key, value, -1);
+    found.encodedBytes += this.#count(prefix, key, value, -1);
     found.rows.delete(key);
     found.order.delete(key);
     // Drop the empty prefix, because all replicas must list their prefixes in the same order. A replica restored from a
@@ -92,9 +98,12 @@ export class MemoryRowTable implements Table<string> {
     return this.#sum;
   }
 
-  #count(prefix: string, key: string, value: string, sign: number): void {
+  /** Adds or removes a row in the totals, and returns the change of the encoded size. */
+  #count(prefix: string, key: string, value: string, sign: number): number {
+    const before = this.#footprints.encodedBytes;
     this.#sum = (this.#sum + sign * this.#kind.hash(prefix, key, value)) | 0;
     this.#footprints.addKey(key, sign);
     this.#footprints.addString(value.length, sign);
+    return this.#footprints.encodedBytes - before;
   }
 }

@@ -38,6 +38,8 @@ const KEY_BYTES = 300;
 const FORGOTTEN_KEYS_MAX = 1024;
 /** `onGrown` is called each time the keys have grown by this much. */
 const GROWTH_STEP_BYTES = 64 * 1024;
+/** The size of a key's two records in LMDB, besides its answer. */
+const KEY_RECORD_BYTES = 132;
 const ID_BYTES = 16;
 /** A key that has expired by one host's clock must not look like an early removal to a host whose clock is behind. */
 const CLOCK_SKEW_MS = 60_000;
@@ -75,6 +77,11 @@ export class RememberedKeys {
   /** Approximate memory of all keys. */
   get bytes(): number {
     return this.#totals.bytes;
+  }
+
+  /** The size of the keys' records in a shard on disk. */
+  get recordBytes(): number {
+    return this.#totals.bytes - (KEY_BYTES - KEY_RECORD_BYTES) * (this.#rows.counts().get(KEY_ROW_PREFIX) ?? 0);
   }
 
   /** Returns how far back the shard remembers every key, or undefined if it does so for the full period. */
