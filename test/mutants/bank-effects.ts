@@ -107,6 +107,13 @@ const BUGS: readonly Mutant[] = [
     invariant: "a refusal arrives as a value",
   },
   {
+    id: "expiry-drops-effects",
+    file: "nodehost/objects/state/stores/given-up-effects.ts",
+    find: 'this.add(work, { timeMs, reason: "expired", error });',
+    replace: 'if (task.id < 0) this.add(work, { timeMs, reason: "expired", error });',
+    invariant: "an effect of an expired object has not ended, and is not listed",
+  },
+  {
     id: "disk-forgets-attempts",
     file: "nodehost/objects/state/disk-mirror.ts",
     find: "        this.#set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));\n",

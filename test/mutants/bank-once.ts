@@ -259,8 +259,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-alarm-twice",
     file: "nodehost/objects/state/machine.ts",
-    find: "for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;",
-    replace: "",
+    find: "if (task === undefined) return false;",
+    replace: "if (task === undefined) continue;",
     invariant: "an alarm that two leaders ran counts twice",
     tests: ["nodehost/objects/transfers/transfers.integration.test.ts", "nodehost/objects/state/machine.test.ts"],
   },

@@ -140,14 +140,17 @@ function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingTasksP
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
 }
 
-/** Orders effects round-robin by name: the newest of each name, then the second newest, and so on. */
+/** Orders up to `TASKS_MAX` effects of each name round-robin: the newest of each name, then the second newest, and so on. */
 function inTurn(effects: readonly GivenUpEffect[]): GivenUpEffect[] {
   const counts = new Map<string, number>();
-  const ranked = effects.toReversed().map((effect) => {
-    const rank = counts.get(qualifiedMethodName(effect)) ?? 0;
-    counts.set(qualifiedMethodName(effect), rank + 1);
-    return { rank, effect };
-  });
+  const ranked: { readonly rank: number; readonly effect: GivenUpEffect }[] = [];
+  for (const effect of effects.toReversed()) {
+    const name = qualifiedMethodName(effect);
+    const rank = counts.get(name) ?? 0;
+    if (rank === TASKS_MAX) continue;
+    counts.set(name, rank + 1);
+    ranked.push({ rank, effect });
+  }
   return ranked.sort((a, b) => a.rank - b.rank).map(({ effect }) => effect);
 }
 

@@ -86,7 +86,7 @@ async function revive(replica: ReplicaPort, request: RetryDropOrRemoveRequest, t
   const { machine } = replica;
   const tasks = selectGivenUpEffects(replica, request).filter((work) => canRunAgain(machine, work));
   if (tasks.length === 0 || request.dryRun) return tasks.length;
-  await commitEntry(replica, encodeReviveEntry(tasks, []), timeoutMs);
+  for (const page of pagesOf(tasks)) await commitEntry(replica, encodeReviveEntry(page, []), timeoutMs);
   // A task stays in the list if a command has replaced it meanwhile.
   const left = new Set(machine.givenUp.stored.map(({ id }) => id));
   return tasks.filter(({ id }) => !left.has(id)).length;
@@ -94,12 +94,12 @@ async function revive(replica: ReplicaPort, request: RetryDropOrRemoveRequest, t
 
 /**
  * Removes the selected work from the list of work that was given up, and returns its number. It also resets the
- * selected counts of discarded work. No paging is needed, because a shard's whole list fits into one log entry.
+ * selected counts of discarded work.
  */
 async function forget(replica: ReplicaPort, request: RetryDropOrRemoveRequest, timeoutMs?: number): Promise<number> {
   const effects = selectGivenUpEffects(replica, request);
-  if (effects.length > 0 && !request.dryRun)
-    await commitEntry(replica, encodeForgetGivenUpEffectsEntry(effects), timeoutMs);
+  for (const page of request.dryRun ? [] : pagesOf(effects))
+    await commitEntry(replica, encodeForgetGivenUpEffectsEntry(page), timeoutMs);
   const counts = selectOverflow(replica, request);
   if (counts.length > 0 && !request.dryRun) await commitEntry(replica, encodeReviveEntry([], counts), timeoutMs);
   return effects.length;
@@ -125,6 +125,11 @@ async function dropRenumbered(
     count += await change(replica, request, { tasks, keys: [] }, timeoutMs);
   }
   return count;
+}
+
+/** A shard may keep a million refused messages, which one log entry must not name. */
+function* pagesOf(work: readonly GivenUpEffect[]): Iterable<GivenUpEffect[]> {
+  for (let at = 0; at < work.length; at += PAGE_TASKS) yield work.slice(at, at + PAGE_TASKS);
 }
 
 function pageOf(

@@ -494,7 +494,9 @@ export class CommandExecutor {
     let taken = 0;
     for (const pending of queue.waiting) {
       const { work } = pending;
-      const isFull = batch.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX;
+      // An expiry in the same outcome would drop the started effects before the shard has seen them, so nobody could list them.
+      const endsEffects = batch.startedBytes > 0 && !("call" in work) && work.kind === TaskKind.Expiry;
+      const isFull = batch.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX || endsEffects;
       if (calls.length > 0 && (isFull || this.#clockMs > endMs || isRepeated(work, calls))) break;
       taken += 1;
       if (!pending.open) continue;

@@ -7,7 +7,6 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import { RowsDraft } from "../drafts/rows-draft.js";
 import type { CrashGuard } from "../guards/crash-guard.js";
 import { activityOfTask, conditionBlocks, taskTooNewReason } from "../guards/gate.js";
@@ -381,8 +380,7 @@ export function runTask(
     batch.addTask({ id, retryMs, error: application.failures.textOfTask(answer, now) });
   } else {
     // The refusal of an ask goes to its sender. Nobody would learn of any other refusal, so the shard keeps the task.
-    const isKept =
-      answer.kind === AnswerKind.Refused && reply === undefined && shardSupports(batch.machine.level, "refusedTasks");
+    const isKept = answer.kind === AnswerKind.Refused && reply === undefined;
     const error = isKept ? application.failures.textOfTask({ ...answer, code: `refused: ${answer.code}` }, now) : "";
     batch.addTask({ id, retryMs: 0, error });
   }

@@ -90,7 +90,7 @@ test("it outlasts a restart with its arguments and causes, apart from the failin
   assert.deepEqual((await shards.operate(1, "inspect", object)).givenUp, [effect]);
   const status = await shards.operate(1, "status", undefined);
   assert.deepEqual([status.failingCount, status.effects, status.givenUpCount], [0, undefined, 1]);
-  assert.deepEqual(shards.replica().figures()?.givenUp, [{ type: "job", method: "work.run" }]);
+  assert.deepEqual(shards.replica().figures()?.givenUp, [{ type: "job", method: "work.run", count: 1 }]);
   const copy = rewriteSnapshotForRestore(Readable.from(await shards.snapshot()), new Map());
   assert.equal((await readSnapshotInventory(copy)).effects, 0);
   shards.aheadMs = LIMITS.objectGivenUpMs;

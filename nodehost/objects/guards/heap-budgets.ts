@@ -29,7 +29,8 @@ import type { BaseObjectMachine } from "../state/machine.js";
 /** A shard's whole outbox may be this many times as large as its budget for one destination shard. */
 export const OUTBOX_TO_DESTINATION_BUDGET_RATIO = 4;
 
-type Holder = Pick<BaseObjectMachine, "tasks" | "outbox" | "answers" | "data"> & MemoryReportingStateMachine;
+type Holder = Pick<BaseObjectMachine, "tasks" | "outbox" | "answers" | "data" | "givenUp" | "failedBytes"> &
+  MemoryReportingStateMachine;
 
 interface Kind {
   /** The budget of a shard whose host has enough free heap. */
@@ -78,8 +79,9 @@ const KINDS: Readonly<Record<ShardBudgetName, Kind>> = {
   failed: {
     bytesMax: LIMITS.objectParkedBytesMax,
     share: 1 / 6,
-    bytes: ({ tasks }) => tasks.parkedBytes,
-    extraBytes: ({ tasks }) => tasks.parked * MESSAGE_EXTRA_BYTES + tasks.errorChars.messages,
+    bytes: ({ failedBytes }) => failedBytes,
+    extraBytes: ({ tasks, givenUp: { kept } }) =>
+      (tasks.parked + 2 * kept.count) * MESSAGE_EXTRA_BYTES + tasks.errorChars.messages + kept.errorChars,
   },
   effects: {
     bytesMax: LIMITS.shardEffectsBytesMax,

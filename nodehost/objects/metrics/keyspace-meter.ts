@@ -142,7 +142,7 @@ export class KeyspaceMeter {
       if (figures === undefined) continue;
       addShard(led, replica.shardId, figures);
       for (const [type, count] of figures.objects) objects.row(keyspace, type, "").count += count;
-      for (const { type, method } of figures.givenUp) givenUp.row(keyspace, type, method).count += 1;
+      for (const { type, method, count } of figures.givenUp) givenUp.row(keyspace, type, method).count += count;
       for (const { type, method, count, stopped } of figures.failing) {
         const row = failing.row(keyspace, type, method);
         row.count += count;

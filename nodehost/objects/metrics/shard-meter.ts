@@ -40,7 +40,7 @@ export interface ObjectShardStats {
   /**
    * One item for each effect and each refused task in the shard's list of given-up work (given-up-effects.ts).
    */
-  readonly givenUp: readonly MethodName[];
+  readonly givenUp: readonly (MethodName & { readonly count: number })[];
   /** The number of items that this list has discarded because it was full. */
   readonly givenUpOverflow: number;
   /** How far back the shard remembers every idempotency key. */
@@ -119,9 +119,12 @@ export class ObjectShardMeter {
       failing: Array.from(runsNoTasks(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: taskDisplayName(name), count: all.size, stopped };
       }),
-      givenUp: (runsNoTasks(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
-        return { type, method: taskDisplayName(name) };
-      }),
+      givenUp: Array.from(
+        runsNoTasks(machine) ? [] : machine.givenUp.countsAt(this.#replica.time()),
+        ({ type, name, count }) => {
+          return { type, method: taskDisplayName(name), count };
+        },
+      ),
       givenUpOverflow: (runsNoTasks(machine) ? [] : machine.data.overflow.all).reduce(
         (sum, { count }) => sum + count,
         0,
@@ -145,7 +148,7 @@ export class ObjectShardMeter {
       answers: fuller("answers", answers.bytes / LIMITS.objectAnswersBytesMax),
       inbox: fuller("inbox", inboxBytes / LIMITS.objectMessagesBytesMax),
       outbox: fuller("outbox", courier.fullness),
-      failed: fuller("failed", tasks.parkedBytes / LIMITS.objectParkedBytesMax),
+      failed: fuller("failed", machine.failedBytes / LIMITS.objectParkedBytesMax),
       effects: fuller("effects", tasks.effectBudget.bytes / LIMITS.shardEffectsBytesMax),
     };
   }

@@ -100,7 +100,7 @@ export class FailureRecorder {
 
 /** Converts an effect that has failed permanently to the form in which operators see failures. */
 export function failureOfGivenUpEffect(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): EncodedFailure {
-  const { type, key, name, args, label: id, attempts: failures, reason, error } = effect;
+  const { type, key, name, args, label: id, attempts: failures, reason, error, timeMs } = effect;
   return {
     kind: "effect",
     shardId,
@@ -109,6 +109,7 @@ export function failureOfGivenUpEffect(shardId: ShardId, effect: Omit<GivenUpEff
     name,
     args,
     id,
+    timeMs,
     ...parseStoredTaskError(error),
     failures,
     givenUp: reason,

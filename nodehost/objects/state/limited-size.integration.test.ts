@@ -33,7 +33,10 @@ for (const answerChars of [0, 1_000]) {
     };
     let disk = await open();
     const sizes = async () => {
-      for (const { arguments: [entries] } of update.mock.calls) await disk.update(entries);
+      for (const {
+        arguments: [entries],
+      } of update.mock.calls)
+        await disk.update(entries);
       update.mock.resetCalls();
       await disk.sync();
       return [memory, disk].map((machine) => limitedSizeOf(machine) ?? Number.NaN);
@@ -48,7 +51,10 @@ for (const answerChars of [0, 1_000]) {
       await shards.world.until(Promise.all(calls));
     }
     const [inMemory = 0, onDisk = 0] = await sizes();
-    assert.ok(memory[ESTIMATE_STATE_BYTES]() > 100_000 && inMemory < 1_000 && onDisk < 20_000, `${inMemory}, ${onDisk}`);
+    assert.ok(
+      memory[ESTIMATE_STATE_BYTES]() > 100_000 && inMemory < 1_000 && onDisk < 20_000,
+      `${inMemory}, ${onDisk}`,
+    );
 
     // The stored answers expire, and the keys remain.
     shards.aheadMs += 3_600_000;

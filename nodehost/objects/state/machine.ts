@@ -99,7 +99,7 @@ import {
 } from "./formats/split.js";
 import { readChanges } from "./formats/state-changes.js";
 import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./formats/stored-object.js";
-import { isEffectOrResult, readTaskResult } from "./formats/task.js";
+import { isEffectOrResult, readTaskResult, TaskKind } from "./formats/task.js";
 import { type EventLoopStall, readEffectAttemptBatch, readGiveUpCause } from "./formats/task-changes.js";
 import { isPausedAfterRestore, shardLifecycleStateOf } from "./shard-state.js";
 import {
@@ -310,8 +310,13 @@ export abstract class BaseObjectMachine {
     return this.#outbox;
   }
 
-  get givenUp(): Pick<GivenUpEffects, "stored" | "at"> {
+  get givenUp(): Pick<GivenUpEffects, "stored" | "at" | "countsAt" | "kept" | "keptMessages"> {
     return this.#givenUp;
+  }
+
+  /** The size of the messages that have failed or were refused. They share one budget. */
+  get failedBytes(): number {
+    return this.#tasks.parkedBytes + this.#givenUp.kept.bytes;
   }
 
   /** For each sending shard, the number of the last message that was accepted from it. */
@@ -371,9 +376,10 @@ export abstract class BaseObjectMachine {
    * shard.
    */
   protected workBytes(): number {
-    const { tasks, outbox, answers } = this;
-    const items = tasks.all.size + outbox.all.size + answers.clients;
-    return items * WORK_HEAP_BYTES + tasks.messageBytes + tasks.effectBudget.bytes + outbox.bytes + answers.bytes;
+    const { tasks, outbox, answers, givenUp } = this;
+    const items = tasks.all.size + outbox.all.size + answers.clients + givenUp.kept.count;
+    const messageBytes = tasks.messageBytes + givenUp.kept.bytes + outbox.bytes;
+    return items * WORK_HEAP_BYTES + messageBytes + tasks.effectBudget.bytes + answers.bytes;
   }
 
   protected get memory(): MemoryTables & { readonly cache: TableCache } {
@@ -677,6 +683,7 @@ export abstract class BaseObjectMachine {
     }
     if (level <= this.#level) return;
     this.#level = level;
+    if (shardSupports(level, "keptWork")) this.#givenUp.keepMessages();
     this.listener?.onVersions();
   }
 
@@ -702,13 +709,25 @@ export abstract class BaseObjectMachine {
       if (call.caller === undefined && shardSupports(this.#level, "boundAnswers")) return false;
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
-    for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
+    let expired: readonly Task[] | undefined;
+    for (const { id } of tasks) {
+      const task = this.#tasks.all.get(id);
+      if (task === undefined) return false;
+      if (task.kind === TaskKind.Expiry && shardSupports(this.#level, "keptWork"))
+        expired = this.#tasks.ownedBy(task.incarnation);
+    }
     if (outcome.stateChange !== StateChangeKind.None) {
       if (!this.#data.fits(type, outcome.version, outcome.data)) return false;
       const isAwaited = taskChanges !== undefined && needsObjectIncarnation(taskChanges, sent);
       if (outcome.stateChange === StateChangeKind.Removed) this.#data.remove(before);
       else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, isAwaited);
     }
+    if (expired !== undefined)
+      this.#givenUp.addExpired(
+        expired.filter(({ id }) => !this.#tasks.all.has(id)),
+        tasks,
+        this.#answers.timeMs,
+      );
     this.#changeLog?.addOutcome(outcome, before);
     for (const call of calls) this.#answers.store(call, outcome);
     for (const { id, retryMs, error } of tasks) {
@@ -959,7 +978,11 @@ export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateM
 
   [BOOKKEEPING_BYTES](): number {
     const { rows } = this.memory;
-    return rows.encodedBytesOf(KEY_ROW_PREFIX) + rows.encodedBytesOf(KEY_ORDER_ROW_PREFIX) + rows.encodedBytesOf(CHANGE_LOG_PREFIX);
+    return (
+      rows.encodedBytesOf(KEY_ROW_PREFIX) +
+      rows.encodedBytesOf(KEY_ORDER_ROW_PREFIX) +
+      rows.encodedBytesOf(CHANGE_LOG_PREFIX)
+    );
   }
 
   [MEMORY_USE](): StateMachineMemory {

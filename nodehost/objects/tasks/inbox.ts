@@ -24,7 +24,7 @@ const CLOSED_CACHE_MS = 500;
  * The shard refuses all deliveries once its backlog exceeds `BACKLOG_FACTOR` times the budget for failed messages. This
  * is a backstop. Senders normally stop when they learn that an object accepts no more messages, but they learn it late.
  *
- * The backlog consists of the messages that have failed, and the messages that wait for one of three reasons: their
+ * The backlog consists of the messages that have failed or were refused, and the messages that wait for one of three reasons: their
  * object has no capacity to send, their object has expired, or the host is full.
  */
 const BACKLOG_FACTOR = 3;
@@ -67,7 +67,7 @@ export class Inbox {
   closed(): readonly BackpressureTarget[] {
     const { machine, env, budgets } = this.#replica;
     const [parkedMax, waitingMax] = [budgets.bytesMax("failed"), budgets.bytesMax("inbox")];
-    const isParkedFull = machine.tasks.parkedBytes > parkedMax;
+    const isParkedFull = machine.failedBytes > parkedMax;
     const waitingBytes = this.#waiting.bytes;
     if (!isParkedFull && waitingBytes <= waitingMax) {
       this.#closedUntilMs = Number.NEGATIVE_INFINITY;
@@ -75,7 +75,10 @@ export class Inbox {
     }
     if (env.now() < this.#closedUntilMs) return this.#closed;
     const parked = isParkedFull
-      ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessageAskOrReply(t))
+      ? [
+          ...machine.tasks.all.values().filter((t) => t.failures > 0 && isMessageAskOrReply(t)),
+          ...machine.givenUp.keptMessages(),
+        ]
       : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
     // `stops` says whose messages the overloaded objects refuse. If the waiting messages exceed their budget, the
@@ -93,14 +96,14 @@ export class Inbox {
 
   #throwIfFull(): void {
     const { machine, shardId, budgets } = this.#replica;
-    const { messageBytes, parkedBytes } = machine.tasks;
+    const { messageBytes } = machine.tasks;
     const waitingBytes = this.#waiting.bytes;
     if (messageBytes - waitingBytes > budgets.bytesMax("inbox")) {
       const what = `too many messages wait to run in shard ${shardId}`;
       throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapLimitErrorSuffixOf(budgets, "inbox"));
     }
-    if (parkedBytes + waitingBytes > BACKLOG_FACTOR * budgets.bytesMax("failed")) {
-      const what = `too many messages have failed or cannot send in shard ${shardId}`;
+    if (machine.failedBytes + waitingBytes > BACKLOG_FACTOR * budgets.bytesMax("failed")) {
+      const what = `too many messages have failed, were refused or cannot send in shard ${shardId}`;
       throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapLimitErrorSuffixOf(budgets, "failed"));
     }
   }

@@ -5,6 +5,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { defineObject, Refusal } from "../../../shared/objects/define.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { TestObjects } from "../../testkit/test-objects.js";
+import { FIXED_SHARD_MEMORY_BUDGETS } from "../guards/heap-budgets.js";
 
 function credit(state: { balance: number; isFrozen: boolean }, amount: number): void {
   if (state.isFrozen) throw new Refusal("frozen");
@@ -36,6 +37,9 @@ const Account = defineObject("account", {
     soon({ schedule, wakeAt, now }) {
       schedule("later", now, "deposit", 1);
       wakeAt(now);
+    },
+    flood({ schedule, now }, first: number, count: number) {
+      for (let n = first; n < first + count; n++) schedule(`t${n}`, now, "deposit", 1);
     },
     end: ({ remove }) => remove(),
   },
@@ -126,10 +130,61 @@ test("a refused timer or alarm never runs again once a command has canceled or r
   }
 });
 
-test("a full list counts what it discards, until an operator clears it", async () => {
+async function refuseMessages(shards: ObjectShards, count: number): Promise<void> {
+  await shards.call("bob", "freeze", [true]);
+  for (let sent = 0; sent < count; sent += 100) await shards.call("ann", "pay", ["bob", 1, 100]);
+  await shards.world.run(5_000);
+}
+
+test("no refused message is discarded, neither for other messages nor for refused timers of its command", async () => {
+  const shards = new ObjectShards([Account]);
+  await refuseMessages(shards, 1_500);
+  await shards.restart();
+  for (let n = 0; n < 1_100; n += 100) await shards.call("bob", "flood", [n, 100]);
+  await shards.world.run(5_000);
+  assert.equal(
+    shards
+      .replica()
+      .figures()
+      ?.givenUp.reduce((sum, { count }) => sum + count, 0),
+    2_500,
+  );
+  await shards.call("bob", "freeze", [false]);
+  await shards.operate(1, "amend", { action: "retryGivenUp", dryRun: false });
+  await shards.world.run(5_000);
+  assert.deepEqual([await shards.call("bob", "balance"), shards.machine().failedBytes], [2_500, 0]);
+});
+
+test("refused messages fill the budget of failed messages, which stops their senders until an operator acts", async (t) => {
+  const shards = new ObjectShards([Account]);
+  const bytesMax = (kind: string): number => (kind === "failed" ? 50_000 : LIMITS.objectMessagesBytesMax);
+  t.mock.method(FIXED_SHARD_MEMORY_BUDGETS, "bytesMax", bytesMax);
+  await refuseMessages(shards, 200);
+  await shards.call("ann", "pay", ["bob", 1]);
+  await shards.world.run(5_000);
+  await assert.rejects(shards.call("ann", "pay", ["bob", 1]), /too many messages for account "bob" have failed/);
+  await shards.call("ann", "pay", ["cy", 1]);
+  await shards.operate(1, "amend", { action: "dropGivenUp", type: "account", dryRun: false });
+  await shards.world.run(5_000);
+  await shards.call("ann", "pay", ["bob", 1]);
+});
+
+test("at feature level 11, the list discards messages as version 0.11 does, and level 12 keeps those that are left", async () => {
+  const shards = new ObjectShards([Account]);
+  shards.level = 11;
+  await refuseMessages(shards, 1_100);
+  assert.deepEqual([shards.machine().givenUp.stored.length, shards.machine().failedBytes], [1_000, 0]);
+  shards.level = 12;
+  await shards.restart();
+  await shards.world.run(5_000);
+  await refuseMessages(shards, 100);
+  assert.equal(shards.machine().givenUp.kept.count, 1_100);
+});
+
+test("a full list counts the timers that it discards, until an operator clears it", async () => {
   const shards = new ObjectShards([Account]);
   await shards.call("bob", "freeze", [true]);
-  for (let n = 0; n < 11; n++) await shards.call("ann", "pay", ["bob", 1, LIMITS.shardGivenUpMax / 10]);
+  for (let n = 0; n < 1_100; n += 100) await shards.call("bob", "flood", [n, 100]);
   await shards.world.run(5_000);
   await shards.restart();
   const counts = async () => {

@@ -3,6 +3,7 @@
  *
  * - Effects, timers and questions end once, in the incarnation of the object that started them, unless that object is
  *   removed first.
+ * - An effect that an expiry ends is listed as given up, and no effect that has ended is.
  * - No removed object returns through the calls of its effects.
  * - No caller reaches an object that is long past its expiry.
  * - Timers that are due before the expiry run before it, also after a downtime. The expiry then waits for their effects,
@@ -178,6 +179,10 @@ function checkGone(life: Life, goneMs: number, history: History): void {
   // A time in the past counts as `now`.
   const lost = [...life.timers.values()].filter(({ atMs = 0, now }) => Math.max(atMs, now) < life.expiresMs);
   assert.equal(lost.length, 0, `the expiry at ${life.expiresMs} overtakes an earlier timer: ${JSON.stringify(lost)}`);
+  for (const { start, end } of life.effects.values()) {
+    const what = `either ended or listed as given up: ${JSON.stringify(start)}`;
+    assert.equal(history.expired.has(start.token), end === undefined, what);
+  }
   for (const effect of life.overdue) checkOverdue(effect, goneMs, history);
 }
 

@@ -44,6 +44,8 @@ export interface History {
   readonly ledgers: ReadonlyMap<string, readonly Note[]>;
   /** The `life` of each object at the end. */
   readonly lives: ReadonlyMap<string, number>;
+  /** The tokens of the effects that the shards list as ended by an expiry. */
+  readonly expired: ReadonlySet<unknown>;
   readonly nowMs: number;
   count(situation: Situation): void;
 }

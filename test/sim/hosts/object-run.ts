@@ -11,6 +11,7 @@
  */
 import assert from "node:assert/strict";
 import { mock } from "node:test";
+import { decodeValue } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { errorText } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -194,7 +195,10 @@ class Run {
     splits.check();
     if (splits.counts.published > 0) this.#count("split published");
     if (splits.counts.aborted > 0) this.#count("split aborted");
-    const history = { runs: errands.runs, incidents: this.nemesis.incidents, count: this.#count };
+    const listed = objects.machines().flatMap(({ givenUp }) => givenUp.stored);
+    const ended = listed.filter(({ type, reason }) => type === "errand" && reason === "expired");
+    const expired = new Set(ended.map(({ args }) => Object(decodeValue(args))[0]));
+    const history = { expired, runs: errands.runs, incidents: this.nemesis.incidents, count: this.#count };
     checkErrands({ ...history, ...(await world.until(this.#errands.readAll())), nowMs: world.wallClockMs });
     if (this.feed !== undefined) await world.until(this.feed.check());
     await world.until(Promise.all([this.#tallies.check(), this.#tills.check()]));

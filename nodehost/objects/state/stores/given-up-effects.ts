@@ -5,6 +5,10 @@
  *   has replaced. They never run again, and expire from the list.
  * - From feature level 11 on, tasks that their command has refused, such as messages. An operator can run them again,
  *   so they do not expire.
+ * - From feature level 12 on, the unfinished effects and failing tasks that the expiry of their object has ended.
+ *
+ * The list is bounded, and discards its oldest items. From level 12 on, refused messages and replies are exempt. They
+ * count as failed messages instead, whose budget stops their senders (tasks/inbox.ts).
  *
  * In these formats, a `frame` is one item in a snapshot, and the last three are log entries:
  *
@@ -24,13 +28,23 @@ import { beginEntry, EntryKind } from "../formats/entry.js";
 import {
   ALARM_TASK_NAME,
   createPlainMessage,
+  isEffectOrResult,
   type NewTask,
   readTaskKindFields,
   TaskKind,
+  type TaskResult,
   writeTaskKindFields,
 } from "../formats/task.js";
 import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "../formats/task-changes.js";
 import { qualifiedEffectName, type Task, taskSizeBytes } from "./task-store.js";
+
+/** The error of an effect that had not failed when its object expired. It is stored, so it must not change. */
+const EXPIRED_ERROR = "the object expired before the effect had ended";
+
+interface Group {
+  all: Set<GivenUpEffect>;
+  bytes: number;
+}
 
 /** An effect that never runs again, or a refused task. It is kept so that operators can inspect it. */
 export interface GivenUpEffect extends Message, GiveUpCause {
@@ -40,7 +54,7 @@ export interface GivenUpEffect extends Message, GiveUpCause {
   readonly id: number;
   readonly label: string;
   readonly attempts: number;
-  /** The task, if its command has refused it. Undefined for an effect that was given up. */
+  /** The task, if its command has refused it, or it was failing when its object expired. Undefined for an effect that was given up. */
   readonly refused?: NewTask | undefined;
 }
 
@@ -51,10 +65,15 @@ type Unfinished = Message & Pick<GivenUpEffect, "id" | "label" | "refused"> & { 
 export class GivenUpEffects {
   /** The effects by task id, oldest first. */
   readonly #all = new Map<number, GivenUpEffect>();
-  /** The effects grouped by object type and effect name. */
-  readonly #groups = new Map<string, { all: Set<GivenUpEffect>; bytes: number }>();
+  /** The effects that the bounds apply to, grouped by object type and effect name. */
+  readonly #groups = new Map<string, Group>();
   /** The refused timers and alarms that no command has replaced or canceled since, by `timerIdOf`. */
   readonly #timers = new Map<string, GivenUpEffect>();
+  /** The refused messages that the bounds do not apply to, grouped like the others. Undefined below feature level 12. */
+  #messages: Map<string, Group> | undefined;
+  /** The totals of `#messages`, in the units of failed messages (task-store.ts). */
+  readonly kept = { count: 0, bytes: 0, errorChars: 0 };
+  /** The size of the effects in `#groups`. */
   #bytes = 0;
   /** A lower bound for the time at which the next effect expires from this list. */
   #expiryMs = Number.POSITIVE_INFINITY;
@@ -79,6 +98,31 @@ export class GivenUpEffects {
     return this.stored.filter((effect) => nowMs < expiryOf(effect));
   }
 
+  /** Counts the effects that have not expired at this time, by method. It does not visit the kept messages. */
+  *countsAt(nowMs: number): Iterable<Pick<Message, "type" | "name"> & { readonly count: number }> {
+    for (const { all } of this.#messages?.values() ?? []) {
+      const [first] = all;
+      if (first !== undefined) yield { type: first.type, name: first.name, count: all.size };
+    }
+    for (const effect of this.#bounded())
+      if (nowMs < expiryOf(effect)) yield { type: effect.type, name: effect.name, count: 1 };
+  }
+
+  /** The refused messages that count as failed messages. */
+  *keptMessages(): Iterable<NewTask> {
+    for (const { all } of this.#messages?.values() ?? [])
+      for (const { refused } of all) if (refused !== undefined) yield refused;
+  }
+
+  /** Exempts refused messages from the bounds. Must be called when the shard reaches feature level 12. */
+  keepMessages(): void {
+    if (this.#messages !== undefined) return;
+    const messages = this.stored.filter(isRefusedMessage);
+    for (const message of messages) this.#track(message, -1);
+    this.#messages = new Map();
+    for (const message of messages) this.#track(message, 1);
+  }
+
   get(id: number): GivenUpEffect | undefined {
     return this.#all.get(id);
   }
@@ -86,6 +130,21 @@ export class GivenUpEffects {
   /** Adds a task that its command has refused. `error` is in the form in which a task stores it. */
   addRefused(task: Task, timeMs: number, error: string): void {
     this.add({ ...task, label: "", attempts: task.failures + 1, refused: task }, { timeMs, reason: "refused", error });
+  }
+
+  /**
+   * Adds what an expiry has left undone: the unfinished effects among the object's tasks, and the tasks that have failed.
+   * `ran` are the tasks that ran in the outcome of the expiry.
+   */
+  addExpired(owned: readonly Task[], ran: readonly TaskResult[], timeMs: number): void {
+    const errors = new Map(ran.map(({ id, error }) => [id, error]));
+    for (const task of owned.toSorted((a, b) => a.id - b.id)) {
+      const error = errors.get(task.id) ?? (task.error || (isEffectOrResult(task) ? EXPIRED_ERROR : ""));
+      if (error === "") continue;
+      const attempts = task.failures + Number(errors.has(task.id));
+      const work = isEffectOrResult(task) ? task : { ...task, label: "", attempts, refused: task };
+      this.add(work, { timeMs, reason: "expired", error });
+    }
   }
 
   add({ id, type, key, name, args, label, attempts = 0, refused }: Unfinished, failure: GiveUpCause): void {
@@ -96,7 +155,7 @@ export class GivenUpEffects {
     // replica that has restored the snapshot must choose the same number.
     const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
     this.#put({ number, id, type, key, name, args, label, attempts, ...failure, refused });
-    while (this.#all.size > LIMITS.shardGivenUpMax) this.#evict(({ all }) => all.size);
+    while (this.#all.size - this.kept.count > LIMITS.shardGivenUpMax) this.#evict(({ all }) => all.size);
     while (this.#bytes > LIMITS.shardGivenUpBytesMax) this.#evict(({ bytes }) => bytes);
   }
 
@@ -121,15 +180,11 @@ export class GivenUpEffects {
   /** Removes the effect with this task id. Returns false if it is not listed. */
   remove(id: number): boolean {
     const effect = this.#all.get(id);
-    const group = effect && this.#groups.get(groupOf(effect));
-    if (effect === undefined || group === undefined) return false;
+    if (effect === undefined) return false;
     this.#all.delete(id);
     const timerId = timerIdOfRefused(effect);
     if (timerId !== undefined && this.#timers.get(timerId) === effect) this.#timers.delete(timerId);
-    group.all.delete(effect);
-    group.bytes -= sizeOf(effect);
-    this.#bytes -= sizeOf(effect);
-    if (group.all.size === 0) this.#groups.delete(groupOf(effect));
+    this.#track(effect, -1);
     if (this.#last === effect) this.#last = undefined;
     return true;
   }
@@ -137,7 +192,7 @@ export class GivenUpEffects {
   expire(nowMs: number): void {
     if (nowMs < this.#expiryMs) return;
     this.#expiryMs = Number.POSITIVE_INFINITY;
-    for (const effect of this.#all.values()) {
+    for (const effect of this.#bounded()) {
       if (nowMs >= expiryOf(effect)) this.remove(effect.id);
       else this.#expiryMs = Math.min(this.#expiryMs, expiryOf(effect));
     }
@@ -152,16 +207,33 @@ export class GivenUpEffects {
   }
 
   #put(effect: GivenUpEffect): void {
-    const group = this.#groups.get(groupOf(effect)) ?? { all: new Set(), bytes: 0 };
-    this.#groups.set(groupOf(effect), group);
     this.#all.set(effect.id, effect);
     const timerId = timerIdOfRefused(effect);
     if (timerId !== undefined) this.#timers.set(timerId, effect);
-    group.all.add(effect);
-    group.bytes += sizeOf(effect);
-    this.#bytes += sizeOf(effect);
+    this.#track(effect, 1);
     this.#expiryMs = Math.min(this.#expiryMs, expiryOf(effect));
     this.#last = effect;
+  }
+
+  /** Keeps the groups and totals in step with `#all`. `change` is 1 to add the effect, and -1 to remove it. */
+  #track(effect: GivenUpEffect, change: 1 | -1): void {
+    const name = groupOf(effect);
+    const isKept = this.#messages !== undefined && isRefusedMessage(effect);
+    const groups = (isKept && this.#messages) || this.#groups;
+    const group = groups.getOrInsertComputed(name, () => ({ all: new Set(), bytes: 0 }));
+    if (change > 0) group.all.add(effect);
+    else group.all.delete(effect);
+    group.bytes += change * sizeOf(effect);
+    if (group.all.size === 0) groups.delete(name);
+    if (isKept) {
+      this.kept.count += change;
+      this.kept.bytes += change * taskSizeBytes(effect.refused ?? effect);
+      this.kept.errorChars += change * effect.error.length;
+    } else this.#bytes += change * sizeOf(effect);
+  }
+
+  #bounded(): GivenUpEffect[] {
+    return [...this.#groups.values()].flatMap(({ all }) => [...all]);
   }
 
   /**
@@ -171,7 +243,7 @@ export class GivenUpEffects {
    * If several groups are equally large, the oldest of their effects is removed. The order of `#groups` must not break
    * the tie, because that order differs on a replica that has restored a snapshot.
    */
-  #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
+  #evict(weigh: (group: Group) => number): void {
     let victim: GivenUpEffect | undefined;
     let heaviest = 0;
     for (const group of this.#groups.values()) {
@@ -185,6 +257,13 @@ export class GivenUpEffects {
     this.remove(victim.id);
     this.#onOverflow?.(victim);
   }
+}
+
+function isRefusedMessage({ refused, name, reason }: GivenUpEffect): boolean {
+  // An alarm that was read from a snapshot has the kind of a message.
+  const isMessage =
+    refused?.kind === TaskKind.Reply || (refused?.kind === TaskKind.Message && name !== ALARM_TASK_NAME);
+  return isMessage && reason === "refused";
 }
 
 function groupOf(effect: GivenUpEffect): string {
@@ -206,8 +285,8 @@ function readRefusedTask(r: ValueReader, message: Message): NewTask {
   return r.isAtEnd ? createPlainMessage(message) : readTaskKindFields(r, message);
 }
 
-function expiryOf({ timeMs, refused }: GivenUpEffect): number {
-  return refused === undefined ? timeMs + LIMITS.objectGivenUpMs : Number.POSITIVE_INFINITY;
+function expiryOf({ timeMs, refused, reason }: GivenUpEffect): number {
+  return refused === undefined || reason === "expired" ? timeMs + LIMITS.objectGivenUpMs : Number.POSITIVE_INFINITY;
 }
 
 function sizeOf(effect: GivenUpEffect): number {
