@@ -143,7 +143,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
     troubles: stalls,
     refusal,
     lag,
-    apiTransfer: facts && planTransferFromCutOffLeader(ctx, facts),
+    apiTransfer: facts && planTransferFromCutOffLeader(ctx, facts, step.actions),
   };
   return {
     shard,

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { World } from "../../../test/sim/planner/planner-world.js";
 import { validateLeaderTransfer } from "../admin/leader-move.js";
 import { PlanContext } from "../pass/plan-context.js";
+import type { PlannedAction } from "../pass/types.js";
 import { planTransferFromCutOffLeader } from "../repair/cut-off-leaders.js";
 import {
   findConcernBarringHostAsLeader,
@@ -73,9 +74,11 @@ test("a leader without NATS never hands over to a full disk, and rarely to an un
     const shard = view.db.shards.get(1) ?? assert.fail();
     const steps = [{ kind: "addNonVoting", targets: [], expectedLineage: 0, expectedCci: 0 }] as const;
     const unanswered = { ...(view.db.history[0] ?? assert.fail()), steps, step: 0, attempt: 3 };
+    const asked = { kind: "request", hostId: membership.voters.get(leader ?? 0) } as PlannedAction;
     return Array.from({ length: 200 }, (_, seed) => {
-      const ctx = new PlanContext(view, view.detector.effectiveMs, seed);
-      return planTransferFromCutOffLeader(ctx, { ...deriveShardFacts(ctx, shard, membership), operation: unanswered });
+      const ctx = new PlanContext({ ...view, config: { ...view.config, retryMs: 0 } }, view.detector.effectiveMs, seed);
+      const facts = { ...deriveShardFacts(ctx, shard, membership), operation: unanswered };
+      return planTransferFromCutOffLeader(ctx, facts, [asked]);
     }).filter((transfer) => transfer?.replicaId === replicaId).length;
   };
   assert.ok(timesChosen() > 70);

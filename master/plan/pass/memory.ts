@@ -35,7 +35,8 @@ type HostTimer =
   | `${HostResourceName}Short`;
 type HostCooldown = "unhealthyReplica";
 
-type OperationTimer = "attempt" | "parked" | "promoting" | "witnessStart" | "firstSender" | PreStepLeaderTransferReason;
+type OperationTimer =
+  "attempt" | "leaderAsked" | "parked" | "promoting" | "witnessStart" | "firstSender" | PreStepLeaderTransferReason;
 type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";
 type ShardTimer = OperationTimer | SplitTimer | "queued" | "retryDelay" | "moduleRetryDelay" | "withoutData";
 type ShardCooldown = "leaderChosen";

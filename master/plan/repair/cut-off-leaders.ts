@@ -9,7 +9,7 @@ import { findConcernBarringMemberAsLeader, leaderCandidatePenalty } from "../fac
 import type { MemberFacts } from "../facts/member-facts.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
-import type { LeaderTransferViaApiPort } from "../pass/types.js";
+import type { LeaderTransferViaApiPort, PlannedAction } from "../pass/types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**
@@ -23,12 +23,16 @@ const UNANSWERED_ATTEMPT = 3;
  */
 const LAST_CHOICE_EVERY = 4;
 
-/** Returns the leadership transfer to request on the API port, if the shard needs one and a voter can take over. */
+/**
+ * Returns the leadership transfer to request on the API port, if the shard needs one and a voter can take over.
+ * `actions` are those of the shard's operation in this pass.
+ */
 export function planTransferFromCutOffLeader(
   ctx: PlanContext,
   facts: ShardFacts,
+  actions: readonly PlannedAction[],
 ): LeaderTransferViaApiPort | undefined {
-  const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
+  const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts, actions);
   if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;
   const able = facts.voters.filter(
     (m) => m.hostId !== hostId && findConcernBarringMemberAsLeader(ctx, facts, m, "cutOff") === undefined,
@@ -54,10 +58,18 @@ function silentLeader(ctx: PlanContext, facts: ShardFacts): string | undefined {
   return needsChange ? host.hostId : undefined;
 }
 
-function ignoringLeader(ctx: PlanContext, { operation, leader }: ShardFacts): string | undefined {
+function ignoringLeader(
+  ctx: PlanContext,
+  { operation, leader }: ShardFacts,
+  actions: readonly PlannedAction[],
+): string | undefined {
   const step = operation?.steps[operation.step];
   if (operation === undefined || operation.attempt < UNANSWERED_ATTEMPT || step === undefined) return undefined;
   if (!["addNonVoting", "addWitness", "promote", "remove"].includes(step.kind)) return undefined;
+  // The earlier attempts may have gone to another leader. Blaming this one for them would move the leadership back.
+  const isAsked = actions.some((action) => action.kind === "request" && action.hostId === leader?.hostId);
+  const timers = ctx.memory.shard(operation.shardId);
+  if (!isAsked || !timers.hasLasted("leaderAsked", ctx.view.config.retryMs, leader?.info.term)) return undefined;
   const earlier = { ...operation, attempt: operation.attempt - 1 };
   const ids = [operation, earlier].flatMap((one) => step.targets.map(({ replicaId }) => stepRequestId(one, replicaId)));
   return ids.some((id) => ctx.view.refusals.has(id)) ? undefined : leader?.hostId;

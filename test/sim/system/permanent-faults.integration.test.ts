@@ -80,6 +80,19 @@ for (const [role, fault] of [
   });
 }
 
+test("a leader is not blamed for the requests that its predecessor did not receive", async () => {
+  const { system, voters, leader, follower, last } = await begun({ hosts: 4 });
+  const { store } = system.leader()?.master ?? assert.fail();
+  // The leader stops receiving requests before the removal, for which its successor must first watch the dead voter.
+  const timer = system.cluster.env.timers.every(10, () => {
+    if (![...store.view().operations.values()].some(({ step }) => step > 0)) return;
+    timer.cancel();
+    system.broker.denySubscriptions(system.busNameOf(leader) ?? "");
+  });
+  await last([follower, { kind: "dead" }]);
+  assert.ok(!voters().includes(follower));
+});
+
 test("a witness that no leader can reach is replaced beside two voters", async () => {
   const { run, system, last } = await begun({ hosts: 4, voters: 2, witnesses: 1 });
   const witnesses = () => [...(run.ledger.newest(SHARD)?.witnesses.values() ?? [])].map((id) => system.numberOf(id));
