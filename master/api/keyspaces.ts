@@ -113,7 +113,7 @@ export async function createKeyspace(
       `${pluralize(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,
     );
   }
-  if (!known) await checkExistingRanges(context, request.shardIds);
+  if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
   if (isAuto && !appHoldsObjects(view.db, spec.app))
     plan.push(`warning: ${describeUselessAuto(spec.app)}: the keyspace keeps its number of shards`);
   else if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
@@ -341,7 +341,7 @@ export async function deleteKeyspace(
   const { ranges } = keyspaceOf(leading, name);
   const shardIds = ranges.flatMap(({ shardId }) => (shardId === 0 ? [] : [shardId]));
   shardIds.push(...retiredShardsOf(leading.view.db, name));
-  const fate = deletesShards ? "are deleted with all their data" : "stay as ordinary shards";
+  const fate = deletesShards ? "are deleted with all their data" : "keep their data, and start no timer or effect";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
   if (!deletesShards)
     plan.push(
@@ -423,17 +423,20 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
  *
  * A shard does not know which range it has served so far, so this function hashes a sample of the shard's keys. Rejects
  * with DL_ERR_INVALID_ARGUMENT if a shard does not fit, and with DL_ERR_SHARD_NOT_READY if one cannot be queried.
+ * Resolves to a warning about shards that have neither known slots nor objects.
  */
 async function checkExistingRanges(
   { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
-): Promise<void> {
-  // Skip the check if a single shard gets all hash slots. Also skip it if these shards belonged to a deleted keyspace
-  // and shard 0 remembers their slot ranges. In that case shard 0 checks the ranges itself.
-  if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return;
+): Promise<string[]> {
+  // A single shard gets all hash slots.
+  if (shardIds.length < 2) return [];
+  const unchecked: ShardId[] = [];
   const check = async (shardId: ShardId, at: number): Promise<void> => {
     const shard = db.shards.get(shardId);
-    if (shard === undefined || shard.tombstone || !appHoldsObjects(db, shard.spec.app)) return;
+    // If shard 0 remembers the shard's slots, it checks the range itself.
+    if (shard === undefined || shard.tombstone || db.formerSlots.has(shardId)) return;
+    if (!appHoldsObjects(db, shard.spec.app)) return void unchecked.push(shardId);
     let keys: readonly string[];
     try {
       keys = await master.backups.someKeys(shardId);
@@ -455,4 +458,6 @@ async function checkExistingRanges(
     throw invalidArgument(`${what}: name all shards in the order of their slots; ${advice}`);
   };
   await Promise.all(shardIds.map(check));
+  const what = `the masters do not know which keys are in shard ${unchecked.join(", ")}`;
+  return unchecked.length === 0 ? [] : [`warning: ${what}; a key outside the slots of its shard will read as empty`];
 }

@@ -122,7 +122,7 @@ longTest(
     await masters.deleteKeyspace("main");
     const existingShards = before.shards.map(({ shardId }) => shardId);
     const again = (ids: number[]) => masters.createKeyspace("main", { app: "counters", existingShards: ids });
-    await assert.rejects(again(existingShards.toReversed()), codeIs("DL_ERR_INVALID_ARGUMENT", /unequal ranges/));
+    await assert.rejects(again(existingShards.toReversed()), codeIs("DL_ERR_INVALID_ARGUMENT", /other slots/));
     const after = await again(existingShards);
     const bounds = ({ shards, retiredShards }: typeof after) => [
       shards.map(({ firstSlot }) => firstSlot),

@@ -25,6 +25,7 @@ import { limitsOfKeyspaceShards, withLimits } from "./state/shard-limits.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import { findSplitThatRetiredShard, retiredShardsOf } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
+import { isFeatureEnabled } from "./state/supports.js";
 import { moveOperationToHistory } from "./update-operations.js";
 import { createShard, isSameShardSpec, tombstoneShard, updateSpec } from "./update-shards.js";
 
@@ -61,7 +62,8 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterComm
   if (refusal !== undefined) return refusal;
   const ranges = rangesOf(state, shardIds);
   if (ranges === undefined) {
-    const what = "the shards come from a keyspace with unequal ranges: name all of them, in the order of their slots";
+    const what =
+      "the shards would get other slots than in their deleted keyspace: name all of its shards and no others, in the order of their slots";
     return refusedResult("DL_ERR_INVALID_ARGUMENT", what);
   }
   recordSoleKeyspaceAsDefault(state);
@@ -82,12 +84,20 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterComm
 }
 
 /**
- * Returns the slot ranges for a new keyspace. They have equal sizes, unless the shards come from a deleted keyspace
- * with unequal ranges: then each shard keeps its former slots. Returns undefined if those former slots do not cover
- * every slot exactly once, in order.
+ * Returns the slot ranges for a new keyspace. They have equal sizes, unless a shard would then lose its former slots. In
+ * that case all shards keep their former slots, and the result is undefined if those do not cover every slot exactly
+ * once, in order.
  */
-function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): SlotRange[] | undefined {
-  if (!shardIds.some((shardId) => formerSlots.has(shardId))) return divideSlotsEvenly(shardIds);
+function rangesOf(state: MasterState, shardIds: readonly ShardId[]): SlotRange[] | undefined {
+  const { formerSlots } = state;
+  const equal = divideSlotsEvenly(shardIds);
+  const fits = ({ shardId, firstSlot }: SlotRange, at: number): boolean => {
+    const former = formerSlots.get(shardId);
+    if (former === undefined) return true;
+    const endSlot = equal[at + 1]?.firstSlot ?? KEYSPACE_SLOT_COUNT;
+    return isFeatureEnabled(state, "commandsOf12") && former.firstSlot === firstSlot && former.lastSlot + 1 === endSlot;
+  };
+  if (equal.every(fits)) return equal;
   const ranges: SlotRange[] = [];
   let firstSlot = 0;
   for (const shardId of shardIds) {
@@ -229,7 +239,7 @@ function shardIdsOf(state: MasterState, { name, ranges }: KeyspaceRecord): Shard
   return [...ranges.map(({ shardId }) => shardId), ...retiredShardsOf(state, name)];
 }
 
-/** Turns the shards of a deleted keyspace into ordinary shards. */
+/** Turns the shards of a deleted keyspace into ordinary shards, and remembers their slots. */
 function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: number): MasterCommandResult {
   for (const split of [...state.splits.values()]) {
     if (split.keyspace !== keyspace.name) continue;
@@ -240,7 +250,8 @@ function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: numbe
     state.putShard({ ...shard, operationId: 0 });
   }
   const equal = divideSlotsEvenly(keyspace.ranges.map(({ shardId }) => shardId));
-  if (keyspace.ranges.every(({ firstSlot }, at) => firstSlot === equal[at]?.firstSlot)) return okResult();
+  const areEqual = keyspace.ranges.every(({ firstSlot }, at) => firstSlot === equal[at]?.firstSlot);
+  if (areEqual && !isFeatureEnabled(state, "commandsOf12")) return okResult();
   for (const [shardId, { firstSlot, lastSlot }] of slotRangesOfKeyspace(keyspace)) {
     if (shardId !== 0) state.formerSlots.set(shardId, { firstSlot, lastSlot });
   }

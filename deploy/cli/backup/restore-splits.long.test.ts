@@ -49,7 +49,7 @@ test("a backup waits for a running split, and keyspaces restored from it keep th
   const shardIds = (await rangesOf(other)).map(({ shardId }) => String(shardId));
   await other.d.call(MASTER_SERVICE.deleteKeyspace, { name: "main", deleteShards: false });
   const create = ["keyspace", "create", "again", "--app", "accounts", "--existing"];
-  assert.match((await other.run(...create, ...shardIds.toReversed())).err, /unequal ranges/);
+  assert.match((await other.run(...create, ...shardIds.toReversed())).err, /other slots/);
   await other.ok(...create, ...shardIds);
   await assertBalances(other, "again");
 

@@ -89,6 +89,20 @@ test("a shard outlives its keyspace unless its deletion is requested, and anothe
   assert.deepEqual(state.events.at(-1)?.text, "keyspace accounts, with its shards: unused");
 });
 
+test("from feature level 12, the shards of a deleted keyspace get no other slots than they had", () => {
+  const outcome = (featureLevel: number, shardIds: readonly number[]): string => {
+    const state = fresh();
+    state.featureLevel = featureLevel;
+    for (const command of [made([0, 0]), shardOf(0), shardOf(KEYSPACE_SLOT_COUNT / 2), create(), gone(false)])
+      assert.equal(apply(state, command).code, "ok");
+    return apply(state, made(shardIds)).code;
+  };
+  for (const shardIds of [[1, 2, 3], [2, 1], [1]]) {
+    assert.deepEqual([outcome(11, shardIds), outcome(12, shardIds)], ["ok", "DL_ERR_INVALID_ARGUMENT"], `${shardIds}`);
+  }
+  assert.deepEqual([outcome(12, [1, 2]), outcome(12, [3, 2])], ["ok", "ok"], "another shard may replace a lost one");
+});
+
 test("a change reaches all shards, also later ones, or none; what it does not name stays", () => {
   const state = fresh();
   const changed = (members: Partial<typeof spec>): MasterCommandResult =>

@@ -70,8 +70,8 @@ export interface MasterStateView {
   /** The last split of each shard, keyed by the id of the shard that was split. */
   readonly splits: ReadonlyTable<ShardId, SplitRecord>;
   /**
-   * The former slot ranges of shards whose keyspace was deleted. They are recorded only if that keyspace had ranges of
-   * unequal sizes. A new keyspace that is created from these shards gets the same ranges.
+   * The former slot ranges of shards whose keyspace was deleted. These shards start no task, and a new keyspace must give
+   * them the same ranges. Below feature level 12, only ranges of unequal sizes are recorded.
    */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
