@@ -122,7 +122,8 @@ test("over gRPC: the same entries, ranges and refusals", async (t) => {
   const { host, last } = await written(t, 3);
   const client = new HostClient(host.apiAddress);
   t.after(() => client.close());
-  const session = await client.openSession(SHARD);
+  // A program may store its session.
+  const session = JSON.parse(JSON.stringify(await client.openSession(SHARD)));
   await client.propose(SHARD, kvPut("s", "1"), { session });
   const { entries, ...range } = await client.queryRaftLog(SHARD, { firstIndex: 1, lastIndex: last + 3 });
   assert.deepEqual(range, { code: "completed", firstIndex: 1, lastIndex: last + 3 });

@@ -80,6 +80,7 @@ test("a no-op session has no series: it can be neither completed, opened nor clo
 test("a session that was used elsewhere is validated before it is used here", () => {
   const good = { shardId: 3, clientId: CLIENT, seriesId: 9, respondedTo: 8 };
   assert.equal(Session.resume(good).seriesId, 9);
+  assert.deepEqual(JSON.parse(JSON.stringify(Session.resume(good))), good, "it can be stored as JSON");
   const bad = [
     { ...good, clientId: "xyz" },
     { ...good, clientId: "0000000000000000" },

@@ -103,6 +103,11 @@ export class Session implements SessionState {
     return this.#respondedTo;
   }
 
+  /** Lets `JSON.stringify` store the session, for a later `Session.resume`. */
+  toJSON(): SessionState {
+    return { shardId: this.shardId, clientId: this.clientId, seriesId: this.#seriesId, respondedTo: this.#respondedTo };
+  }
+
   get isNoOp(): boolean {
     return this.#phase === "none";
   }

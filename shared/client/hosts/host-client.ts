@@ -333,14 +333,16 @@ export class HostClient {
       yield { value: found ? copyToNewBuffer(data) : undefined, index };
   }
 
-  /** Opens a session. The returned state is ready for the first proposal. */
+  /** Opens a session. The returned state is ready for the first proposal, and can be stored as JSON. */
   async openSession(shardId: ShardId, options?: ClientCallOptions): Promise<SessionState> {
     const timeoutMs = this.#timeoutOf(options);
-    return await this.#link.call(
+    const { clientId, seriesId, respondedTo } = await this.#link.call(
       NODE_HOST_SERVICE.openSession,
       { shardId, timeoutMs },
       createAttemptTimeLimits(timeoutMs, options),
     );
+    // The decoded message has its zeros on its prototype, and its `toJSON` turns numbers into strings.
+    return { shardId, clientId, seriesId, respondedTo };
   }
 
   /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
