@@ -118,8 +118,8 @@ export const LIMITS = {
    */
   flowWindowBytes: 8 * 1024 * 1024,
   /**
-   * The built-in state machines save a snapshot when the log written since their last snapshot has reached both the
-   * size of their state and this minimum.
+   * A replica saves a snapshot when the log written since its last snapshot has reached both the size of its state and
+   * this minimum. After a snapshot it keeps at least half as much of its log.
    */
   snapshotLogBytesMin: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,

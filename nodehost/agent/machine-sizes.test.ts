@@ -1,6 +1,6 @@
 /** Sizes of on-disk state machines: read from their directories, a few at a time. */
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -15,7 +15,8 @@ test("the size of a machine is that of its files, and is known after a refresh",
   for (const key of keys) {
     const { dataDir } = await directories.prepare(key);
     writeFileSync(join(dataDir, "data"), Buffer.alloc(1_000 * key.shardId));
-    writeFileSync(join(dataDir, "lock"), Buffer.alloc(5));
+    mkdirSync(join(dataDir, "index"));
+    writeFileSync(join(dataDir, "index", "lock"), Buffer.alloc(5));
     assert.equal(sizes.of(key), 0);
   }
   await sizes.refresh();

@@ -5,6 +5,7 @@
  * the next start removes the directory.
  */
 import * as path from "node:path";
+import { systemErrorCode } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import { type MachinePlace, replicaDirectoryName } from "../rsm/index.js";
@@ -33,18 +34,21 @@ export class MachineDirectories {
     await this.#files.syncDirectory(this.#directory);
   }
 
-  /** Size of the files in the replica's directory, excluding subdirectories. */
-  async sizeBytes(key: ReplicaKey): Promise<number> {
-    const directory = this.#pathOf(key);
-    let sum = 0;
-    for (const name of await this.#files.list(directory)) {
-      const file = await this.#files.open(path.join(directory, name), { readOnly: true });
-      try {
-        sum += await file.size();
-      } finally {
-        await file.close();
-      }
+  /** Size of the files in the replica's directory and its subdirectories. */
+  sizeBytes(key: ReplicaKey): Promise<number> {
+    return this.#bytesIn(this.#pathOf(key));
+  }
+
+  async #bytesIn(place: string): Promise<number> {
+    const names = await this.#files.list(place).catch((error: unknown) => {
+      if (systemErrorCode(error) !== "ENOTDIR") throw error;
+    });
+    if (names === undefined) {
+      const file = await this.#files.open(place, { readOnly: true });
+      return file.size().finally(() => file.close());
     }
+    let sum = 0;
+    for (const name of names) sum += await this.#bytesIn(path.join(place, name));
     return sum;
   }
 

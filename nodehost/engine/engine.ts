@@ -152,6 +152,7 @@ export class Engine {
       logDb,
       wal: this.#wal,
       snapshots,
+      machines: options.machines,
       transport,
       incarnation,
       rttMs,

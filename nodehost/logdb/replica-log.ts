@@ -10,11 +10,19 @@
 import { copyAndAppend } from "../../shared/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 
+/**
+ * What a stored block costs besides its own bytes: its record in a frame, and its range on the heap. Without this, a
+ * log of tiny blocks that is bounded by size could take more heap than disk.
+ */
+const BLOCK_OVERHEAD_BYTES = 128;
+
 /** Entries [first, last] of one stored block, all of the same term. ReplicaLog narrows these bounds in place. */
 export interface LogRange {
   first: Index;
   last: Index;
   readonly term: Term;
+  /** Size of the whole block in bytes. */
+  readonly length: number;
 }
 
 /** The in-memory index of one replica's log: its bounds, and the stored blocks that hold its entries. */
@@ -23,6 +31,7 @@ export class ReplicaLog<R extends LogRange> {
   #last: Index = 0;
   #precedingTerm: Term = 0;
   #ranges: R[] = [];
+  #bytes = 0;
   readonly #dropped: (range: R) => void;
 
   /** `dropped` is called for every range that has no live entries any more. */
@@ -47,6 +56,11 @@ export class ReplicaLog<R extends LogRange> {
     return this.#ranges.length;
   }
 
+  /** Total size of the stored blocks. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** Term of the entry at `index`, which may also be the entry just before the log's first; undefined if unknown. */
   term(index: Index): Term | undefined {
     if (index === this.#first - 1) return this.#precedingTerm;
@@ -54,12 +68,28 @@ export class ReplicaLog<R extends LogRange> {
     return range !== undefined && range.first <= index ? range.term : undefined;
   }
 
-  /** Ranges that overlap [first, last], in order. */
-  slice(first: Index, last: Index): readonly R[] {
+  /** Ranges that overlap [first, last], in order. They have at most `maxBytes`, unless the first one is larger. */
+  slice(first: Index, last: Index, maxBytes: number): readonly R[] {
     const from = this.#lowerBound(first);
     let to = from;
-    while (to < this.#ranges.length && (this.#ranges[to] as R).first <= last) to += 1;
+    for (let bytes = 0; to < this.#ranges.length; to++) {
+      const range = this.#ranges[to] as R;
+      bytes += range.length;
+      if (range.first > last || (bytes > maxBytes && to > from)) break;
+    }
     return this.#ranges.slice(from, to);
+  }
+
+  /** The index up to which the log must be compacted so that the rest costs at most `bytes`. */
+  compactionIndexFor(bytes: number): Index {
+    let excess = this.#bytes + this.#ranges.length * BLOCK_OVERHEAD_BYTES - bytes;
+    let index = this.#first - 1;
+    for (const range of this.#ranges) {
+      if (excess <= 0) break;
+      excess -= range.length + BLOCK_OVERHEAD_BYTES;
+      index = range.last;
+    }
+    return index;
   }
 
   /** True while `range` belongs to this log. Used to detect that the log was compacted or changed during a read. */
@@ -74,6 +104,7 @@ export class ReplicaLog<R extends LogRange> {
     if (this.#ranges.length < 2) this.#ranges = copyAndAppend(this.#ranges, range);
     else this.#ranges.push(range);
     this.#last = range.last;
+    this.#bytes += range.length;
   }
 
   /**
@@ -87,12 +118,17 @@ export class ReplicaLog<R extends LogRange> {
     const same = found !== undefined && found.first === range.first && found.last === range.last;
     if (!same && found !== undefined && found.first <= range.last) return false;
     this.#ranges.splice(at, same ? 1 : 0, range);
-    if (same) this.#dropped(found);
+    this.#bytes += range.length;
+    if (same) this.#drop(found);
     return true;
   }
 
   some(wanted: (range: R) => boolean): boolean {
     return this.#ranges.some(wanted);
+  }
+
+  findLast(wanted: (range: R) => boolean): R | undefined {
+    return this.#ranges.findLast(wanted);
   }
 
   /** Ranges for which `wanted` returns true, in order. */
@@ -106,7 +142,7 @@ export class ReplicaLog<R extends LogRange> {
     let top = this.#ranges[this.#ranges.length - 1];
     while (top !== undefined && top.first >= index) {
       this.#ranges.pop();
-      this.#dropped(top);
+      this.#drop(top);
       top = this.#ranges[this.#ranges.length - 1];
     }
     if (top !== undefined && top.last >= index) top.last = index - 1;
@@ -120,7 +156,7 @@ export class ReplicaLog<R extends LogRange> {
     let count = 0;
     for (const range of this.#ranges) {
       if (range.last > index) break;
-      this.#dropped(range);
+      this.#drop(range);
       count += 1;
     }
     if (count > 0) this.#ranges.splice(0, count);
@@ -133,7 +169,7 @@ export class ReplicaLog<R extends LogRange> {
 
   /** Removes all entries; the log continues after (index, term). */
   reset(index: Index, term: Term): void {
-    for (const range of this.#ranges) this.#dropped(range);
+    for (const range of this.#ranges) this.#drop(range);
     this.#ranges = [];
     this.#first = index + 1;
     this.#last = index;
@@ -157,6 +193,11 @@ export class ReplicaLog<R extends LogRange> {
       next = range.last + 1;
     }
     return next === this.#last + 1 ? undefined : next;
+  }
+
+  #drop(range: R): void {
+    this.#bytes -= range.length;
+    this.#dropped(range);
   }
 
   /** Position of the first range that ends at or after `index`. */

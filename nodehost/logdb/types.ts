@@ -1,4 +1,5 @@
 /** Optional interfaces of a log: how much it can accept while the disk is full, and what occupies its disk space. */
+import type { Index } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 
 /**
@@ -46,7 +47,17 @@ export interface ShrinkableLog {
   shrink?(segmentBytes: number): Promise<void>;
 }
 
-/** The optional method with which a log reports what occupies its disk space. */
+/** The optional methods with which a log reports what occupies its disk space. */
 export interface LogDiskUsageReporter {
   use?(): LogDiskUsage;
+  /**
+   * The index up to which the replica's log must be compacted so that the rest takes at most `bytes`. In a log without
+   * this method, replicas keep `compactionOverhead` entries.
+   */
+  compactionIndexFor?(key: ReplicaKey, bytes: number): Index;
+  /**
+   * The replica's last entry in the oldest segment, or 0. In a log without this method, the replicas that `pinning`
+   * returns give up all their entries.
+   */
+  lastInOldestSegment?(key: ReplicaKey): Index;
 }

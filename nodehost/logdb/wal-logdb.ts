@@ -14,7 +14,7 @@ import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";
-import type { LogDiskUsage, LogSpaceState, ShrinkableLog } from "./types.js";
+import type { LogDiskUsage, LogDiskUsageReporter, LogSpaceState, ShrinkableLog } from "./types.js";
 import { describeReplicaKey } from "./update-check.js";
 import { type PreparedAppend, prepareAppend, type WalReplicaRegistry } from "./wal-batch.js";
 import { WalEraser } from "./wal-eraser.js";
@@ -31,9 +31,8 @@ export interface WalMetrics extends LogDbMetrics {
 }
 
 /** A `LogDb` on a write-ahead log, which can also report and reduce its disk usage. */
-export interface WalLogDb extends LogDb, Required<ShrinkableLog> {
+export interface WalLogDb extends LogDb, Required<ShrinkableLog>, Required<LogDiskUsageReporter> {
   room(): LogSpaceState;
-  use(): LogDiskUsage;
   metrics(): WalMetrics;
 }
 
@@ -228,6 +227,15 @@ export class WalLogDbImpl implements WalLogDb {
       if (log.some((range) => range.segment === oldest)) keys.push({ shardId, replicaId });
     }
     return keys;
+  }
+
+  lastInOldestSegment(key: ReplicaKey): Index {
+    const [oldest] = this.#start.segments.used;
+    return this.#replicas.table.get(key)?.log.findLast((range) => range.segment === oldest)?.last ?? 0;
+  }
+
+  compactionIndexFor(key: ReplicaKey, bytes: number): Index {
+    return this.#replicas.table.get(key)?.log.compactionIndexFor(bytes) ?? 0;
   }
 
   returnDisk(): Promise<void> {

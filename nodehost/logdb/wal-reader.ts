@@ -38,13 +38,7 @@ export async function readBlocks(
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${describeReplicaKey(replica)}: ${replica.damage}`);
   const { log } = replica;
   if (wanted.first < log.first || wanted.last > log.last || wanted.first > wanted.last) throw outside(replica, wanted);
-  const ranges: WalBlockLocation[] = [];
-  let bytes = 0;
-  for (const range of log.slice(wanted.first, wanted.last)) {
-    if (ranges.length > 0 && bytes + range.length > maxBytes) break;
-    ranges.push(range);
-    bytes += range.length;
-  }
+  const ranges = log.slice(wanted.first, wanted.last, maxBytes);
   // Copy the bounds before the read, because a concurrent truncation changes the ranges in place.
   const clips = ranges.map((range) => ({
     first: Math.max(range.first, wanted.first),

@@ -41,7 +41,6 @@ export interface WalBlockLocation extends LogRange {
   readonly segment: WalSegment;
   /** Position of the block's bytes in the segment. */
   readonly offset: number;
-  readonly length: number;
 }
 
 const NO_BYTES = new Uint8Array(0);
@@ -63,8 +62,6 @@ export class WalReplica implements ReplicaKey {
   snapshot: SnapshotMeta | undefined;
   snapshotBytes: Uint8Array = NO_BYTES;
   readonly log: ReplicaLog<WalBlockLocation>;
-  /** Total size of the blocks in the replica's log. */
-  liveBytes = 0;
   /** Sequence of the frame with the replica's newest record. */
   lastSequence = 0;
   damage: string | undefined;
@@ -85,6 +82,11 @@ export class WalReplica implements ReplicaKey {
     this.shardId = key.shardId;
     this.replicaId = key.replicaId;
     this.log = new ReplicaLog((range) => this.#rangeDropped(range));
+  }
+
+  /** Total size of the blocks in the replica's log. */
+  get liveBytes(): number {
+    return this.log.bytes;
   }
 
   addRange(range: WalBlockLocation): void {
@@ -137,7 +139,6 @@ export class WalReplica implements ReplicaKey {
     segment.liveRanges += 1;
     segment.liveBytes += length;
     segment.placedBytes += length;
-    this.liveBytes += length;
   }
 
   #rangeDropped({ segment, length }: WalBlockLocation): void {
@@ -145,7 +146,6 @@ export class WalReplica implements ReplicaKey {
     assert(segment.liveRanges > 0 && segment.liveBytes >= length, "a dropped block was counted as live");
     segment.liveRanges -= 1;
     segment.liveBytes -= length;
-    this.liveBytes -= length;
   }
 }
 

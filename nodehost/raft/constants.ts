@@ -24,6 +24,11 @@ export const REMOVAL_NOTICE_RECIPIENTS_MAX = 1024;
  * out even if it still gets the heartbeats. The followers can then elect another leader.
  */
 export const CUT_OFF_HEARTBEAT_INTERVAL_IN_ELECTION_TIMEOUTS = 3;
+/**
+ * The rate at which a leader repeats unanswered probes. A peer whose memory or disk is full drops entries but answers
+ * heartbeats, and would otherwise be sent a full message after each of them.
+ */
+export const PROBE_BYTES_PER_ELECTION_TIMEOUT = 1024 * 1024;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */
 export const SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX = 600;
 

@@ -133,7 +133,7 @@ function sendAck(s: RaftState, index: Index): void {
     lineage,
     index,
     rejected: false,
-    hintIndex: s.isVoter || s.config.witness ? 0 : (s.restoring?.index ?? 0),
+    hintIndex: s.config.witness ? 0 : (s.restoring?.index ?? 0),
     hintTerm: 0,
   });
 }

@@ -73,6 +73,8 @@ export class Progress {
   hostHeardMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** In the probe state: no further probe is sent until the peer answers the last probe or a heartbeat. */
   paused = false;
+  /** An answer to a heartbeat ends that pause only from this time on. */
+  probeAgainMs: TimeMs = 0;
   /** The next entries for this peer are being read from disk. */
   fetching = false;
   /** The next output must contain a Replicate for this peer, even without entries. */
@@ -88,10 +90,7 @@ export class Progress {
   entriesSentMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** How long the peer last took to acknowledge the newest entries, capped at a quarter of an election timeout. */
   answerMs: TimeMs = 0;
-  /**
-   * True if the peer is a non-voting member and has acknowledged a snapshot that its state machine has not restored
-   * yet.
-   */
+  /** True if the peer has acknowledged a snapshot that its state machine has not restored yet. */
   restoring = false;
   /** Commit index in the last Replicate to this peer. */
   commitSent: Index = 0;
@@ -123,8 +122,8 @@ export class Progress {
   }
 
   status(active: boolean): PeerStatus {
-    const { id: replicaId, match, next, state, contactMs: lastContactMs } = this;
-    return { replicaId, match, next, state, active, lastContactMs };
+    const { id: replicaId, match, next, state, restoring, contactMs: lastContactMs } = this;
+    return { replicaId, match, next, state, restoring, active, lastContactMs };
   }
 
   becomeProbe(next: Index): void {

@@ -251,6 +251,19 @@ test("P42: a window with only lost messages is sent again", () => {
   assert.equal(net.node(2).applied, leader.raft.last);
 });
 
+test("a peer that drops entries but answers heartbeats is not sent a large probe after each of them", () => {
+  const net = new Net({ ...three, config: { replicateBytesMax: 1024 * 1024 } });
+  const leader = net.elect(1);
+  const isDropped = (m: Message): boolean => m.type === MessageType.Replicate && m.to === 2 && m.blocks.length > 0;
+  net.passes = (m) => !isDropped(m);
+  net.propose(1, "x".repeat(1_000_000));
+  net.elapse(4 * T);
+  assert.ok(net.sent.filter(isDropped).length <= 10, `${net.sent.filter(isDropped).length} messages with entries`);
+  net.passes = () => true;
+  net.elapse(T + 2 * HEARTBEAT);
+  assert.equal(net.node(2).applied, leader.raft.last);
+});
+
 test("P43: outdated replies change nothing", () => {
   const net = new Net(three);
   const leader = net.elect(1);

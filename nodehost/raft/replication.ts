@@ -18,7 +18,7 @@ import {
 } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import { highestValueReachedByQuorum } from "../../shared/types/quorum.js";
-import { SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX } from "./constants.js";
+import { PROBE_BYTES_PER_ELECTION_TIMEOUT, SNAPSHOT_SEND_ELECTION_TIMEOUTS_MAX } from "./constants.js";
 import type { Progress } from "./progress.js";
 import { advancePromotion, isPromoting } from "./promotion.js";
 import { confirmReadRounds, sendHeartbeat } from "./readindex.js";
@@ -91,9 +91,11 @@ function sendReplicate(s: RaftState, peer: Progress): boolean {
   const blocks = peer.witness ? found.map((block) => s.metadataBlocks.of(s, block)) : found;
   sendBlocks(s, peer, prevTerm, blocks);
   const last = blocks.at(-1);
-  if (last !== undefined && peer.state === "replicate") {
-    let bytes = 0;
-    for (const block of blocks) bytes += block.bytes.length;
+  let bytes = 0;
+  for (const block of blocks) bytes += block.bytes.length;
+  if (peer.state === "probe") {
+    peer.probeAgainMs = s.nowMs + Math.floor((s.config.electionTimeoutMs * bytes) / PROBE_BYTES_PER_ELECTION_TIMEOUT);
+  } else if (last !== undefined) {
     peer.inflight.add(last.last, bytes);
     peer.next = last.last + 1;
   }
@@ -245,7 +247,7 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
   const peer = s.peers.get(m.from);
   if (peer === undefined) return;
   heard(s, peer);
-  peer.paused = false;
+  if (s.nowMs >= peer.probeAgainMs) peer.paused = false;
   peer.fetching = false;
   peer.verifyCredit = true;
   if (peer.state === "snapshot" && snapshotOverdue(s, peer)) peer.becomeProbe(peer.match + 1);

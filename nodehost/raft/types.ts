@@ -288,6 +288,8 @@ export interface PeerStatus {
   readonly match: Index;
   readonly next: Index;
   readonly state: "probe" | "replicate" | "snapshot";
+  /** True if the peer has acknowledged a snapshot that its state machine has not restored yet. */
+  readonly restoring: boolean;
   /** True if the peer answered within the last election timeout, or if the shard is quiesced. */
   readonly active: boolean;
   /**

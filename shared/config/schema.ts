@@ -118,7 +118,9 @@ const common = {
     .describe("applied entries between automatic snapshots; 0 = off"),
   compactionOverhead: integerSetting(0, 2 ** 40)
     .default(1_000)
-    .describe("log entries to keep after taking a snapshot, so that slow followers can catch up"),
+    .describe(
+      "log entries to keep after a snapshot, for slow followers; the default goes by the size of the state instead",
+    ),
   dataCheckInterval: durationOrOffSetting(LIMITS.dataCheckIntervalMsMin, 365 * 86_400_000)
     .prefault("7d")
     .describe("interval between background checksum verifications of the stored data; `off` disables them"),

@@ -50,7 +50,7 @@ export interface Files {
   open(path: string, options: OpenOptions): Promise<FileHandle>;
   /** Creates the directory and missing parents. */
   makeDirectory(path: string): Promise<void>;
-  /** Names in the directory, sorted; [] if it does not exist. */
+  /** Names in the directory, sorted; [] if it does not exist. Rejects with ENOTDIR for a file. */
   list(path: string): Promise<string[]>;
   /** True for an existing file or directory. */
   exists(path: string): Promise<boolean>;

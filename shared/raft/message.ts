@@ -103,8 +103,7 @@ export interface ReplicateRespMessage extends Header<typeof MessageType.Replicat
    * The meaning depends on `rejected`:
    * - If rejected: the highest index at which the two logs might agree. `hintTerm` is the term of the responder's entry
    *   at that index.
-   * - If accepted: normally 0. If the responder is a non-voting member that is still restoring a snapshot, it is the
-   *   index of that snapshot.
+   * - If accepted: normally 0. If the responder is still restoring a snapshot, it is the index of that snapshot.
    */
   readonly hintIndex: Index;
   readonly hintTerm: Term;

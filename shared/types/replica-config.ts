@@ -46,7 +46,10 @@ export interface ReplicaConfig {
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
   readonly snapshotEntries?: number;
-  /** Number of entries that stay in the log for slow followers, although a snapshot covers them. Default 1,000. */
+  /**
+   * Number of entries that stay in the log for slow followers, although a snapshot covers them. By default the newest
+   * entries stay, up to the size of the state.
+   */
   readonly compactionOverhead?: number;
   /**
    * Compression of the snapshots that this replica creates, when it stores, sends and exports them. It saves disk space

@@ -82,7 +82,12 @@ export class CapacityGuard {
       now: env.now,
       replica: (shardId) => replicas.get(shardId),
     });
-    this.shrinker = new LogShrinker({ env, logDb, running: (key) => this.#log.running(key) });
+    this.shrinker = new LogShrinker({
+      env,
+      logDb,
+      running: (key) => this.#log.running(key),
+      trimAll: () => this.#log.trimAll(),
+    });
     this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while the disk is full except for its reserve");
     this.#diskGauge.set(0);
     this.#held = env.metrics.counter("drumline_writes_held_total", "Writes that hit the limit on bytes in flight");

@@ -1,13 +1,14 @@
 /**
  * Limits the disk space of the log: when the log has too many segment files, the replicas with entries in the oldest
- * segment must take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is
- * full, the replicas above their fair share accept no proposals.
+ * segment must give them up, after a snapshot if necessary. A replica that cannot do so harms only itself: when the log
+ * is full, the replicas above their fair share accept no proposals. Before that, all entries go that replicas retain
+ * only for other members (snapshots/log-retention.ts).
  */
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
+import type { Index, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { LogDiskUsage, LogDiskUsageReporter } from "../../logdb/types.js";
 import type { CapacityShortage } from "./answer.js";
@@ -20,6 +21,16 @@ const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
 /** If less than this fraction of a long log is still needed by any replica, compaction is not keeping up. */
 const NEEDED_PART = 1 / 2;
+/**
+ * Entries for absent members stay in the oldest segment only while all needed entries fit into this many segments. The
+ * log must then move them, and has about as much space left for new entries as if it had dropped them. So other shards
+ * need no more snapshots than usual, and moving at most doubles the writes.
+ */
+const ABSENT_NEEDED_SEGMENTS_MAX = LIMITS.logSegmentsRelocate / 2;
+/** They also go when the log has more segments than this, because moving them has then fallen behind the writes. */
+const ABSENT_SEGMENTS_MAX = LIMITS.logSegmentsBusy - 3;
+/** The pause after a round that had nothing to free. Each round visits all blocks of the log. */
+const IDLE_ROUND_MS = 5_000;
 
 /** The failure of a replica's last attempt to take a snapshot in order to free space in the log. */
 interface Failure {
@@ -57,8 +68,13 @@ export class LogMonitor {
   /** The replicas that use far more than their fair share of the log. */
   #overfull: ReadonlySet<CapacityGuardReplica> = new Set();
   #isCrowded = false;
-  /** The replicas that had entries in the oldest segment at the last check, and have not been asked to compact yet. */
-  #waiting: ReplicaKey[] = [];
+  /** The replicas that need a snapshot to give up their entries in the oldest segment, with the last such entry. */
+  #waiting: { readonly key: ReplicaKey; readonly index: Index }[] = [];
+  /** Set after a round that had nothing to free. The next round waits until `untilMs`, or until the log changes. */
+  #idle: { readonly segments: number; readonly sparesAbsent: boolean; readonly untilMs: TimeMs } | undefined;
+  /** True while the log has the space to keep the entries that absent members lack. */
+  #sparesAbsent = false;
+  #isEndingRetention = false;
 
   constructor(deps: LogMonitorDeps) {
     this.#deps = deps;
@@ -76,6 +92,7 @@ export class LogMonitor {
     if (segments <= LIMITS.logSegmentsMax) {
       this.#isCrowded = false;
       this.#waiting = [];
+      this.#idle = undefined;
       this.#share(undefined);
       this.#failures.clear();
       return;
@@ -84,8 +101,29 @@ export class LogMonitor {
     const isMostlyDead = use === undefined || use.neededBytes < use.bytes * NEEDED_PART;
     this.#isCrowded = segments > LIMITS.logSegmentsBusy && isMostlyDead;
     this.#share(use);
-    if (this.#waiting.length === 0 && this.#relieving.size === 0) this.#waiting = [...logDb.pinning()];
+    this.#sparesAbsent =
+      use !== undefined && segments <= ABSENT_SEGMENTS_MAX && neededSegmentsOf(use) <= ABSENT_NEEDED_SEGMENTS_MAX;
+    if (this.#waiting.length === 0 && this.#relieving.size === 0) this.#beginRound(segments);
     this.#next();
+  }
+
+  /** Asks the replicas to give up their entries in the oldest segment. They keep their later entries. */
+  #beginRound(segments: number): void {
+    const { logDb, now } = this.#deps;
+    const [idle, sparesAbsent] = [this.#idle, this.#sparesAbsent];
+    if (idle?.segments === segments && idle.sparesAbsent === sparesAbsent && now() < idle.untilMs) return;
+    const pinning = logDb.pinning();
+    let isIdle = pinning.length > 0;
+    for (const key of pinning) {
+      const replica = this.running(key);
+      if (replica === undefined) continue;
+      const index = logDb.lastInOldestSegment?.(key) ?? Number.POSITIVE_INFINITY;
+      if (replica.snapshotter.removable(index, sparesAbsent) === index) isIdle = false;
+      // A compaction without a snapshot is cheap, and all of them share one append.
+      if (index <= (replica.snapshotter.newest?.index ?? 0)) this.#relieve(replica, index);
+      else this.#waiting.push({ key, index });
+    }
+    this.#idle = isIdle ? { segments, sparesAbsent, untilMs: now() + IDLE_ROUND_MS } : undefined;
   }
 
   /** Returns the shortages of log space that affect this replica (see answer.ts). The caller may extend the list. */
@@ -120,7 +158,7 @@ export class LogMonitor {
 
   #share(use: LogDiskUsage | undefined): void {
     const large = this.#above(use, LIMITS.logSegmentsPinned);
-    for (const { snapshotter } of large) snapshotter.unpin("the log of this host is nearly full");
+    if (large.size > 0 && !this.#isEndingRetention) void this.#endRetention();
     const heavy = large.size === 0 ? large : this.#above(use, LIMITS.logSegmentsLive);
     this.#overfull = heavy.size === 0 ? heavy : this.#above(use, LIMITS.logSegmentsLiveMax);
     const before = this.#heavy;
@@ -133,6 +171,25 @@ export class LogMonitor {
   }
 
   /**
+   * Removes the entries that the replicas' snapshots cover, except those that the receivers of snapshots need. If that
+   * is not enough, the replicas that use the most space give those up too.
+   */
+  async #endRetention(): Promise<void> {
+    this.#isEndingRetention = true;
+    await this.trimAll();
+    for (const { snapshotter } of this.#above(this.#deps.logDb.use?.(), LIMITS.logSegmentsPinned))
+      snapshotter.unpin("the log of this host is nearly full");
+    this.#isEndingRetention = false;
+  }
+
+  /** Frees the entries that cost nothing but the catch-up of absent members. Never rejects. */
+  async trimAll(): Promise<void> {
+    const holders = [...(this.#deps.logDb.use?.().holders() ?? [])];
+    // The callers take stronger measures next, and those report a failure.
+    await Promise.allSettled(holders.map((key) => this.running(key)?.snapshotter.trim(Number.POSITIVE_INFINITY)));
+  }
+
+  /**
    * Divides the space of `segments` log segments fairly among the replicas, and returns the running replicas that use
    * more than their share. The result is empty if that many segments can hold all the entries that the replicas still
    * need.
@@ -140,7 +197,7 @@ export class LogMonitor {
   #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<CapacityGuardReplica> {
     const above = new Set<CapacityGuardReplica>();
     if (use === undefined) return above;
-    const excess = (use.neededBytes / use.bytes) * (use.segments / segments);
+    const excess = neededSegmentsOf(use) / segments;
     if (excess <= 1) return above;
     const holders = [...use.holders()].filter(({ liveBytes }) => liveBytes > 0);
     const sizes = holders.map(({ liveBytes }) => liveBytes);
@@ -160,19 +217,19 @@ export class LogMonitor {
 
   #next(): void {
     while (this.#relieving.size < CONCURRENT_COMPACTIONS) {
-      const key = this.#waiting.shift();
-      if (key === undefined) return;
-      const replica = this.running(key);
-      if (replica !== undefined) this.#relieve(replica);
+      const next = this.#waiting.shift();
+      if (next === undefined) return;
+      const replica = this.running(next.key);
+      if (replica !== undefined) this.#relieve(replica, next.index);
     }
   }
 
-  #relieve(replica: CapacityGuardReplica): void {
+  #relieve(replica: CapacityGuardReplica, index: Index): void {
     const failure = this.#failures.get(replica);
     if (this.#relieving.has(replica) || (failure !== undefined && this.#deps.now() < failure.retryAtMs)) return;
     this.#relieving.add(replica);
     replica.snapshotter
-      .relieve()
+      .relieve(index, { sparesAbsent: this.#sparesAbsent })
       .then(
         () => this.#failed(replica, undefined),
         (error: unknown) => {
@@ -200,6 +257,11 @@ export class LogMonitor {
       this.#deps.logger.warn({ shardId, replicaId, error }, "could not free space in the log");
     }
   }
+}
+
+/** How many segments the entries would fill that replicas still need. */
+function neededSegmentsOf({ neededBytes, bytes, segments }: LogDiskUsage): number {
+  return (neededBytes / bytes) * segments;
 }
 
 /**

@@ -32,6 +32,8 @@ export interface LogShrinkerDeps {
   readonly env: Pick<Env, "now" | "logger">;
   readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & LogDiskUsageReporter & ShrinkableLog;
   running(key: ReplicaKey): CapacityGuardReplica | undefined;
+  /** Removes the entries that replicas retain for absent members. */
+  trimAll(): Promise<void>;
 }
 
 /** Makes a host's log return disk space to the file system, when the disk fills up or on request. */
@@ -77,22 +79,28 @@ export class LogShrinker {
     const hasChanged = sequence !== this.#last.sequence || logRoomBytes > this.#last.roomBytes + SEGMENT_BYTES_MIN;
     if (!isRequested && !(isShort && hasChanged)) return;
     this.#last = { sequence, roomBytes: logRoomBytes };
-    void this.#run(isRequested ? Math.min(segmentBytes, REQUESTED_BYTES) : segmentBytes);
+    // A log that is merely tight has shrunk enough once it is smaller than the free space.
+    const enoughBytes = isRequested || this.#isOnReserve ? 0 : (logRoomBytes + diskBytes) / 2;
+    void this.#run(isRequested ? Math.min(segmentBytes, REQUESTED_BYTES) : segmentBytes, enoughBytes);
   }
 
-  async #run(segmentBytes: number): Promise<void> {
+  async #run(segmentBytes: number, enoughBytes: number): Promise<void> {
     const { env, logDb } = this.#deps;
     const startMs = env.now();
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
     this.#isRunning = true;
+    // The entries for absent members go first, because that may spare all shards a snapshot.
+    if (enoughBytes > 0) await this.#deps.trimAll();
     // If the current segment file is too long, `shrink` switches the log to a new, short one. Switch before taking the
     // snapshots, so that the log records them in a segment file that is kept. The second `shrink` then removes the
     // files that the snapshots have made unnecessary.
     await logDb.shrink?.(segmentBytes).catch(note);
-    for (const holder of [...(logDb.use?.().holders() ?? [])])
-      if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);
-    await logDb.shrink?.(segmentBytes).catch(note);
+    if (logDb.metrics().diskBytes > enoughBytes) {
+      for (const holder of [...(logDb.use?.().holders() ?? [])])
+        if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);
+      await logDb.shrink?.(segmentBytes).catch(note);
+    }
     this.#isRunning = false;
     const pauseMs = PAUSE_FACTOR * (env.now() - startMs);
     this.#nextMs = env.now() + (errors.length === 0 ? pauseMs : Math.max(pauseMs, RETRY_MS));
@@ -105,7 +113,7 @@ export class LogShrinker {
   #relieve(key: ReplicaKey): Promise<void> | undefined {
     const snapshotter = this.#deps.running(key)?.snapshotter;
     snapshotter?.unpin("this host needs the disk space");
-    return snapshotter?.relieve(this.#isOnReserve).catch((error: unknown) => {
+    return snapshotter?.relieve(Number.POSITIVE_INFINITY, { dropsOlder: this.#isOnReserve }).catch((error: unknown) => {
       // Another snapshot is being saved, or nothing was applied yet. The next attempt to shrink the log handles this
       // replica.
       if (!isOpError(error) || (error.code !== "DL_ERR_SYSTEM_BUSY" && error.code !== "DL_ERR_NO_SNAPSHOT"))

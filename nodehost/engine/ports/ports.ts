@@ -9,6 +9,7 @@ import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/id
 import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { SharedStoreResources } from "../../../shared/types/storage.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
+import type { LogDiskUsageReporter } from "../../logdb/types.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
 import type { SnapshotStore } from "../../rsm/types.js";
 import type { Transport } from "../../transport/port.js";
@@ -53,6 +54,8 @@ export interface StateMachineDirectoryStore {
   /** Creates the directory of this replica if necessary, and resolves to it. */
   prepare(key: ReplicaKey): Promise<MachinePlace>;
   remove(key: ReplicaKey): Promise<void>;
+  /** Size of the files in the replica's directory. */
+  sizeBytes(key: ReplicaKey): Promise<number>;
 }
 
 /** A replica with data on this host that cannot or must not start. */
@@ -95,9 +98,10 @@ export interface EngineStats {
 export interface ReplicaDeps {
   readonly env: Env;
   readonly logger: Logger;
-  readonly logDb: LogDb;
+  readonly logDb: LogDb & LogDiskUsageReporter;
   readonly wal: WalQueue;
   readonly snapshots: SnapshotStore;
+  readonly machines: StateMachineDirectoryStore;
   readonly transport: Transport;
   readonly incarnation: number;
   readonly rttMs: number;

@@ -15,7 +15,16 @@ import { RequestState } from "./requests.js";
 const T = 100;
 
 function peer(replicaId: number, rest: Partial<PeerStatus> = {}): PeerStatus {
-  return { replicaId, match: 5_000, next: 5_001, state: "replicate", active: true, lastContactMs: 0, ...rest };
+  return {
+    replicaId,
+    match: 5_000,
+    next: 5_001,
+    state: "replicate",
+    restoring: false,
+    active: true,
+    lastContactMs: 0,
+    ...rest,
+  };
 }
 
 function status(peers: readonly PeerStatus[]): RaftStatus {

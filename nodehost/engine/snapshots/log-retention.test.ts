@@ -1,22 +1,33 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LogRetention } from "./log-retention.js";
+import { LogRetention, neededByPeersAfter } from "./log-retention.js";
 
 const ELECTION_MS = 50;
 const TIMEOUT_MS = 20 * ELECTION_MS;
+const PEER = { replicaId: 2, next: 0, state: "replicate", restoring: false, active: true, lastContactMs: 0 } as const;
 
 /** Replica 2 is sent a snapshot at index 100. */
 function sending() {
-  const state = { nowMs: 0, last: 100, match: 0, isLeader: true, behind: [] as string[] };
-  const peer = { replicaId: 2, next: 0, state: "replicate", active: true, lastContactMs: 0 } as const;
+  const state = {
+    nowMs: 0,
+    last: 100,
+    match: 0,
+    restoring: false,
+    active: true,
+    isLeader: true,
+    behind: [] as string[],
+  };
   const pins = new LogRetention({
     now: () => state.nowMs,
-    status: () => ({ last: state.last, peers: state.isLeader ? [{ ...peer, match: state.match }] : [] }),
+    status: () => {
+      const { last, match, restoring, active } = state;
+      return { last, peers: state.isLeader ? [{ ...PEER, match, restoring, active }] : [] };
+    },
     electionTimeoutMs: () => ELECTION_MS,
     onBehind: (_, why) => state.behind.push(why),
   });
   pins.sending(2, 100);
-  /** The index up to which the leader compacts, a little more than its timeout later. */
+  /** The index up to which the leader compacts, many election timeouts later. */
   const later = (last: number, match: number): number => {
     Object.assign(state, { nowMs: state.nowMs + TIMEOUT_MS + 1, last, match });
     return pins.bound(last - 10);
@@ -24,18 +35,18 @@ function sending() {
   return { pins, state, later };
 }
 
-test("entries are retained however long a snapshot transfer takes, and afterwards while the receiver's lag shrinks", () => {
+test("entries are retained however long a snapshot transfer takes, and afterwards until the receiver has caught up", () => {
   const { pins, state, later } = sending();
   assert.deepEqual([later(500, 0), later(1_000, 0)], [100, 100]);
   pins.sent(2);
   assert.deepEqual([later(1_100, 300), later(1_200, 700), later(1_300, 1_299)], [300, 700, 1_290]);
-  assert.deepEqual([later(1_400, 1_399), later(2_000, 1_399), state.behind], [1_390, 1_990, []]);
+  assert.deepEqual([later(1_400, 1_400), later(2_000, 1_400), state.behind], [1_390, 1_990, []]);
 });
 
 test("a member that has caught up is forgotten, even if it never had the very last entry", () => {
   const boundAfterRoundOf = (ms: number): number => {
     const { pins, state } = sending();
-    state.last = 1_000;
+    Object.assign(state, { last: 1_000, match: 100 });
     pins.sent(2);
     pins.review();
     Object.assign(state, { nowMs: ms, last: 1_010, match: 1_000 });
@@ -46,12 +57,31 @@ test("a member that has caught up is forgotten, even if it never had the very la
   assert.deepEqual([boundAfterRoundOf(ELECTION_MS), boundAfterRoundOf(ELECTION_MS + 1)], [1_099, 1_000]);
 });
 
-test("entries are not retained for a member that is slower than the writes", () => {
+test("a member that restores has not caught up, even if it has acknowledged every entry", () => {
   const { pins, state, later } = sending();
-  later(1_000, 0);
   pins.sent(2);
-  assert.deepEqual([later(1_100, 300), later(1_300, 400), later(1_400, 900)], [300, 1_290, 1_390]);
-  assert.deepEqual(state.behind, ["the member is not catching up with the log"]);
+  state.restoring = true;
+  assert.deepEqual([later(200, 200), later(5_000, 300), later(9_000, 300)], [190, 300, 300]);
+  state.restoring = false;
+  assert.deepEqual([later(9_500, 4_000), later(9_600, 9_600), later(9_900, 9_600)], [4_000, 9_590, 9_890]);
+});
+
+test("a receiver that has long been silent loses its entries only when the log needs the space", () => {
+  const { pins, state, later } = sending();
+  pins.sent(2);
+  later(500, 200);
+  pins.clearSilent();
+  state.active = false;
+  assert.deepEqual([later(600, 200), state.behind.length], [200, 0]);
+  pins.clearSilent();
+  assert.deepEqual([later(700, 200), state.behind.length], [690, 1]);
+});
+
+test("a leader keeps entries only for peers that can still catch up from its log", () => {
+  const needed = (matches: number[], hasEarlierTerm: boolean): number =>
+    neededByPeersAfter({ first: 101, peers: matches.map((match) => ({ ...PEER, match })) }, hasEarlierTerm);
+  assert.deepEqual([needed([900, 100], false), needed([900, 99], false)], [100, 900]);
+  assert.deepEqual([needed([900, 0], true), needed([900, 0], false)], [100, 900]);
 });
 
 test("nothing is kept after the end of the leadership, or when the log needs the disk space", () => {

@@ -14,8 +14,10 @@ import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
+import { statedSizeOf } from "../limits/shard-size.js";
 import { isSnapshotSettingUserSpecified } from "../ports/config.js";
 import type { ReplicaDeps } from "../ports/ports.js";
+import { compactionIndexBySize, neededByPeersAfter } from "./log-retention.js";
 import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */
@@ -48,8 +50,8 @@ export class Snapshotter {
   #installedIndex: Index = 0;
   #saving = false;
   #nextAt: Index;
-  /** The applied index when the last snapshot was begun or restored. */
-  #markIndex: Index;
+  /** Size of the directory of an on-disk state machine that states no size, at its last snapshot. */
+  #directoryBytes = 0;
   /** The value of `#replayBytes` when the last snapshot was begun or restored. */
   #markBytes = 0;
   /** The state machine's `enqueuedBytes` when the last snapshot was begun or restored. */
@@ -58,9 +60,9 @@ export class Snapshotter {
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
    * Set when the application first reads the log (requests/log-query.ts, api/requests/log-reader.ts). From then on,
-   * snapshots and compaction are scheduled only by the number of entries, and ignore the log's size in bytes. The
-   * reason is that a reader may lag by a certain number of entries, and a limit in bytes could remove those entries
-   * earlier. The exception is `relieve`, which still compacts the log when the host needs the space.
+   * snapshots are scheduled only by the number of entries, and at least `compactionOverhead` entries stay. The reason
+   * is that a reader may lag by a certain number of entries, and a limit in bytes could remove those entries earlier.
+   * The exceptions are `relieve` and `trim`, which still compact the log when the host needs the space.
    */
   hasLogReader = false;
   /** Index of the last snapshot that a leader sent and this replica refused for lack of disk space. */
@@ -74,7 +76,6 @@ export class Snapshotter {
     this.#deps = deps;
     this.#newest = newest;
     this.#nextAt = this.#schedule(newest?.index ?? 0);
-    this.#markIndex = newest?.index ?? 0;
   }
 
   get newest(): SnapshotMeta | undefined {
@@ -137,9 +138,10 @@ export class Snapshotter {
     const bytes = this.#replayBytes();
     if (bytes < this.#compareAtBytes) return false;
     if (this.hasLogReader || isSnapshotSettingUserSpecified(this.#replica.config, "snapshotEntries")) return false;
+    const bytesMax = Math.max(LIMITS.snapshotLogBytesMin, this.#stateBytes(this.#newest));
     // With jitter, so that shards which grow alike do not take their snapshots together.
-    const limit = this.#logBytesMax() * (1 + this.#deps.env.random.next() / 4);
-    const isLong = bytes - this.#markBytes >= this.#logBytesMax();
+    const limit = bytesMax * (1 + this.#deps.env.random.next() / 4);
+    const isLong = bytes - this.#markBytes >= bytesMax;
     // Raise the threshold before the snapshot is taken, so that a snapshot that fails is not retried immediately.
     this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
     return isLong;
@@ -151,30 +153,23 @@ export class Snapshotter {
 
   /**
    * The cost of replaying all commands applied so far, expressed as the size of a snapshot that would take equally long
-   * to load. 0 for custom state machines.
+   * to load. If the state machine does not state that cost, it is the size of the entries.
    */
   #replayBytes(): number {
-    return this.#machine()[REPLAY_COST_BYTES]?.() ?? 0;
+    return this.#machine()[REPLAY_COST_BYTES]?.() ?? this.#replica.rsm.enqueuedBytes;
   }
 
-  #logBytesMax(): number {
-    return Math.max(
-      LIMITS.snapshotLogBytesMin,
-      this.#machine()[ESTIMATE_STATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0,
-    );
+  /** About how many bytes a member would get as a snapshot. `newest` is this replica's newest snapshot. */
+  #stateBytes(newest: SnapshotMeta | undefined): number {
+    const machine = this.#machine();
+    if (this.#replica.rsm.onDisk) return statedSizeOf(machine) ?? this.#directoryBytes;
+    return machine[ESTIMATE_STATE_BYTES]?.() ?? newest?.sizeBytes ?? 0;
   }
 
-  /**
-   * Marks the point at which a snapshot is begun or restored; the log's growth is measured from this mark. Returns the
-   * mean replay cost per entry between the previous mark and this one, in bytes (see `#replayBytes`).
-   */
-  #mark(): number {
-    const [bytes, index] = [this.#replayBytes(), this.#replica.rsm.applied];
-    const entryBytes = (bytes - this.#markBytes) / Math.max(1, index - this.#markIndex);
-    this.#markBytes = bytes;
+  /** Marks the point at which a snapshot is begun or restored; the log's growth is measured from this mark. */
+  #mark(): void {
+    this.#markBytes = this.#replayBytes();
     this.#markEnqueuedBytes = this.#replica.rsm.enqueuedBytes;
-    this.#markIndex = index;
-    return entryBytes;
   }
 
   /**
@@ -257,26 +252,44 @@ export class Snapshotter {
   }
 
   /**
-   * Compacts this replica's log as far as possible, without keeping `compactionOverhead` entries, because the disk
-   * needs space.
+   * Lowers `index` to the last entry that may leave the log to free space, and returns 0 if no entry may. The receivers
+   * of snapshots keep the entries that they need. With `sparesAbsent`, so do members that lag or do not answer.
    */
-  async relieve(dropsOlder = false): Promise<void> {
-    const newest = this.#newest;
-    const pinned = newest === undefined ? 0 : this.#bound(newest.index + 1);
-    // While a receiver needs the entries after the newest snapshot, another snapshot would free no entries.
-    if (newest !== undefined && pinned <= newest.index) {
-      if (pinned >= this.#replica.raft.status().first) return await this.#giveUp(newest, pinned);
-      throw new OpError("DL_ERR_SYSTEM_BUSY", "the log is kept for a member that catches up");
+  removable(index: Index, sparesAbsent: boolean): Index {
+    const { raft } = this.#replica;
+    const status = raft.status();
+    if (!sparesAbsent) this.#outbox?.pins.clearSilent();
+    const hasEarlierTerm = this.#deps.logDb.term(this.#replica, status.first - 1) !== status.term;
+    const last = this.#bound(sparesAbsent ? Math.min(index, neededByPeersAfter(status, hasEarlierTerm)) : index);
+    return last < status.first ? 0 : last;
+  }
+
+  /**
+   * Saves a snapshot unless the newest one covers the entries up to `index`, and then removes them as far as they are
+   * `removable`. The snapshot is saved even if an absent member keeps the entries, so that they can later go quickly.
+   */
+  async relieve(index: Index, { sparesAbsent = false, dropsOlder = false } = {}): Promise<void> {
+    if (this.#bound(index) > (this.#newest?.index ?? 0)) {
+      try {
+        const dropsAll = index === Number.POSITIVE_INFINITY && !sparesAbsent;
+        await this.request(dropsAll ? { dropsOlder, compactionOverhead: 0 } : { dropsOlder });
+      } catch (error) {
+        // If nothing was applied since the newest snapshot, the entries that it covers can still go.
+        if (!isOpError(error) || error.code !== "DL_ERR_NO_SNAPSHOT" || this.#newest === undefined) throw error;
+      }
     }
-    try {
-      await this.request({ compactionOverhead: 0, dropsOlder });
-    } catch (error) {
-      const meta = this.#newest;
-      if (!isOpError(error) || error.code !== "DL_ERR_NO_SNAPSHOT" || meta === undefined) throw error;
-      // No new snapshot was taken, because nothing was applied since the newest one. Remove all entries that the newest
-      // snapshot covers instead.
-      await this.#giveUp(meta, this.#bound(meta.index));
-    }
+    await this.trim(this.removable(index, sparesAbsent));
+  }
+
+  /**
+   * Removes the entries up to `index` because the log needs the space, as far as the newest snapshot covers them and no
+   * receiver of a snapshot needs them.
+   */
+  async trim(index: Index): Promise<void> {
+    const meta = this.#newest;
+    if (meta === undefined || !this.#replica.working) return;
+    const compactTo = this.#bound(Math.min(index, meta.index));
+    if (compactTo >= this.#replica.raft.status().first) await this.#giveUp(meta, compactTo);
   }
 
   /**
@@ -342,8 +355,11 @@ export class Snapshotter {
     const newest = this.#newest;
     if (newest !== undefined && !again && newest.sizeBytes > LIMITS.snapshotSmallBytesMax)
       await this.#prune(newest, 1, false);
-    const entryBytes = this.#mark();
+    this.#mark();
     const meta = await rsm.saveSnapshot(this.#signal, again);
+    // Measuring fails if the state machine deletes a file meanwhile. The last size then stays.
+    if (rsm.onDisk && statedSizeOf(rsm.machine) === undefined)
+      this.#directoryBytes = await this.#deps.machines.sizeBytes(this.#replica).catch(() => this.#directoryBytes);
     // Do not record the snapshot if the replica has stopped in the meantime. The record could reach the log after the
     // replica's next start, or after its removal.
     if (!this.#replica.working) throw new OpError("DL_ERR_SHARD_CLOSED", `shard ${shardId}`);
@@ -351,7 +367,7 @@ export class Snapshotter {
     // more.
     const oldest = this.#installedIndex + (again ? 0 : 1);
     if (meta.index < oldest) throw new OpError("DL_ERR_NO_SNAPSHOT", "the leader sent a newer one");
-    const compactTo = this.#bound(Math.max(0, meta.index - this.#overheadOf(options, entryBytes)));
+    const compactTo = this.#bound(Math.max(0, this.#compactionIndexOf(meta, options)));
     await this.#record({ snapshot: { meta, reset: false }, compactTo });
     const newestIndex = Math.max(this.#newest?.index ?? 0, this.#installedIndex);
     if (this.#replica.working && (meta.index > newestIndex || (again && meta.index === newestIndex))) {
@@ -365,24 +381,17 @@ export class Snapshotter {
     return meta.index;
   }
 
-  /**
-   * Returns how many of the entries that this snapshot covers stay in the log. `entryBytes` is the mean replay cost of
-   * an entry.
-   *
-   * By default the number is `compactionOverhead`, but it is lowered if that many entries would exceed half of
-   * `#logBytesMax`. A member that lags by more than the kept entries gets the snapshot, which is cheaper than replaying
-   * so many bytes. The number is not lowered if the user has set `compactionOverhead`, if the replica has a log reader,
-   * or if `entryBytes` is 0, as it is for custom state machines.
-   */
-  #overheadOf(options: SnapshotOptions, entryBytes: number): number {
+  /** Returns the index up to which the log is compacted after this new snapshot. It may be negative. */
+  #compactionIndexOf(meta: SnapshotMeta, options: SnapshotOptions): Index {
     const { config } = this.#replica;
     // A witness never sends entries to other members.
-    if (config.isWitness) return 0;
-    if (options.compactionOverhead !== undefined) return options.compactionOverhead;
-    if (config.disableAutoCompaction) return Number.POSITIVE_INFINITY;
-    if (entryBytes === 0 || this.hasLogReader || isSnapshotSettingUserSpecified(config, "compactionOverhead"))
-      return config.compactionOverhead;
-    return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax() / 2 / entryBytes));
+    if (config.isWitness) return meta.index;
+    if (options.compactionOverhead !== undefined) return meta.index - options.compactionOverhead;
+    if (config.disableAutoCompaction) return 0;
+    const byCount = meta.index - config.compactionOverhead;
+    if (isSnapshotSettingUserSpecified(config, "compactionOverhead")) return byCount;
+    const bySize = compactionIndexBySize(this.#deps.logDb, this.#replica, this.#stateBytes(meta)) ?? byCount;
+    return Math.min(bySize, this.hasLogReader ? byCount : meta.index);
   }
 
   /** Resolves when the change is durable. */

@@ -233,6 +233,7 @@ export class SimDisk implements Files {
 
   list(path: string): Promise<string[]> {
     return this.#run("read", path, () => {
+      if (this.#find(path) instanceof SimFile) throw createSystemError("ENOTDIR", path);
       const names = this.peekNames(path);
       return () => names;
     });

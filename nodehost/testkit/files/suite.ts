@@ -103,6 +103,7 @@ function names(each: Each): void {
     for (const name of ["b", "a", "c"]) await (await files.open(`${root}/${name}`, { create: true })).close();
     assert.deepEqual(await files.list(root), ["a", "b", "c"]);
     assert.deepEqual(await files.list(`${root}/missing`), []);
+    await assert.rejects(files.list(`${root}/a`), { code: "ENOTDIR" });
   });
 
   each("makes directories with parents, twice", async (files, root) => {

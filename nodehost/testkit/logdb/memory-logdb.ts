@@ -157,14 +157,13 @@ class MemoryLogDb implements LogDb {
     if (log === undefined || first < log.first || last > log.last || first > last) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `${describeReplicaKey(key)} does not hold [${first}, ${last}]`);
     }
-    const blocks: EntryBlock[] = [];
-    let bytes = 0;
-    for (const range of log.slice(first, last)) {
-      if (blocks.length > 0 && bytes + range.block.bytes.length > maxBytes) break;
-      bytes += range.block.bytes.length;
-      blocks.push(range.block.clip(Math.max(first, range.first), Math.min(last, range.last)));
-    }
-    return blocks;
+    return log
+      .slice(first, last, maxBytes)
+      .map((range) => range.block.clip(Math.max(first, range.first), Math.min(last, range.last)));
+  }
+
+  compactionIndexFor(key: ReplicaKey, bytes: number): Index {
+    return this.#store.replicas.get(idOf(key))?.log.compactionIndexFor(bytes) ?? 0;
   }
 
   term(key: ReplicaKey, index: Index): Term | undefined {
@@ -291,7 +290,7 @@ class MemoryLogDb implements LogDb {
     }
     for (const block of update.blocks ?? []) {
       this.#bytesWritten += block.bytes.length;
-      replica.log.append({ first: block.first, last: block.last, term: block.term, block });
+      replica.log.append({ first: block.first, last: block.last, term: block.term, length: block.bytes.length, block });
     }
     if (update.hardState !== undefined) replica.hardState = update.hardState;
     if (update.compactTo !== undefined) replica.log.compact(update.compactTo, compactTerm);

@@ -49,6 +49,7 @@ export function inspect({ inspected: s }: Raft): Inspection {
     match: p.match,
     next: p.next,
     state: p.state,
+    restoring: p.restoring,
     lastContactMs: p.lastContactMs,
     inflightMessages: p.inflight.count,
   }));

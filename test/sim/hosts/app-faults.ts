@@ -1,11 +1,13 @@
 /** Makes the state machines of one simulated host hang, slow or damaged, while the host itself works. */
-import type { App, Result, SmEntry, SnapshotFiles, SnapshotSink } from "../../../nodehost/rsm/index.js";
+import type { App, Result, SmEntry, SnapshotFiles, SnapshotSink, SnapshotSource } from "../../../nodehost/rsm/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 
 export class AppFaults {
   /** Time that each update takes; Infinity: it hangs until `clear`. */
   updateMs = 0;
+  /** Time that each restore of a snapshot takes, after the snapshot has been read. */
+  restoreMs = 0;
   /** Updates with such a command hang. */
   hangsOn: ((command: Uint8Array) => boolean) | undefined;
   /** Number of machines that were created. */
@@ -50,6 +52,7 @@ export class AppFaults {
   /** Later updates are normal, and hanging ones never end. */
   processEnded(): void {
     this.updateMs = 0;
+    this.restoreMs = 0;
     this.hangsOn = undefined;
     this.#hanging.clear();
   }
@@ -75,6 +78,12 @@ export class AppFaults {
     this.created += 1;
     this.#hanging.delete(shardId);
     machine.update = (entries) => this.#delayOf(shardId, entries)?.then(() => update(entries)) ?? update(entries);
+    const recover = machine.recoverFromSnapshot.bind(machine);
+    machine.recoverFromSnapshot = (source, signal, ...rest) => {
+      const { restoreMs } = this;
+      const recovered = recover(source, signal, ...rest);
+      return restoreMs === 0 ? recovered : recovered.then(() => pause(this.#timers, restoreMs, signal));
+    };
     this.#started.set(shardId, replicaId);
     this.#makeDamageable(machine, () => this.#damaged.get(shardId) === replicaId);
     return machine;
@@ -104,4 +113,5 @@ interface Updating {
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
   lookup(query: unknown): unknown;
   saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal, files: SnapshotFiles): Promise<void>;
+  recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, ...rest: unknown[]): Promise<void>;
 }
