@@ -460,7 +460,7 @@ export class Engine {
 
   onPulse(from: Hello, pulse: HostPulse): void {
     if (pulse.kind === "heap") this.capacity.heap.onPulse(from, pulse);
-    else if (pulse.kind === "calls") this.limits.onPulse(pulse);
+    else if (pulse.kind === "calls") this.limits.onPulse(from, pulse);
     else this.hosts.pulse(from, pulse, this.#options.env.now());
     this.#turns.hostsChanged();
   }

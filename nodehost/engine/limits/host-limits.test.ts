@@ -28,11 +28,15 @@ interface Snapshots {
 function rig(limits: ShardLimits, machine: object = {}, slots = 0) {
   const clock = { ms: 0 };
   const env = { ...createRealEnv(), now: () => clock.ms };
-  const pulse = (target: string, sent: HostPulse): void => {
+  /** While `held` is set, it collects the deliveries of pulses. */
+  const network: { held?: (() => void)[] | undefined } = {};
+  const send = (hostId: string, target: string, sent: HostPulse): void => {
     const w = new ByteWriter();
     writePulse(w, sent);
     const received = readPulse(new ByteReader(w.finish()));
-    if (received.kind === "calls") hosts[Number(target) - 1]?.limits.onPulse(received);
+    const deliver = () => received.kind === "calls" && hosts[Number(target) - 1]?.limits.onPulse({ hostId }, received);
+    if (network.held === undefined) deliver();
+    else network.held.push(deliver);
   };
   const hosts = [1, 2, 3].map((replicaId) => {
     const rsm = { machine, onDisk: false, enqueuedBytes: 0, backlog: 0, sync: async () => {} };
@@ -45,6 +49,7 @@ function rig(limits: ShardLimits, machine: object = {}, slots = 0) {
     };
     const raft = { membership };
     const replica = { shardId: SHARD, replicaId, working: true, isRestoring: false, rsm, snapshotter, raft, limiter };
+    const pulse = send.bind(undefined, `${replicaId}`);
     const own = new HostLimits({ env, transport: { pulse, flush() {} }, replicas: new Map([[SHARD, replica]]) });
     own.assign([{ shardId: SHARD, limits, slots }]);
     return { replica, limits: own };
@@ -59,7 +64,7 @@ function rig(limits: ShardLimits, machine: object = {}, slots = 0) {
     }
     return accepted;
   };
-  return { clock, hosts, limiters, first: limiters[0] ?? assert.fail(), flood };
+  return { clock, network, hosts, limiters, first: limiters[0] ?? assert.fail(), flood };
 }
 
 function propose(limiter: ShardLimiter, ...commands: Uint8Array[]) {
@@ -76,6 +81,20 @@ test("the rate holds for all replicas together, and one replica alone gets all o
     const accepted = flood(limiters.slice(0, replicas), 10);
     assert.ok(Math.abs(accepted - 100) <= replicas, `${accepted} calls on ${replicas} replicas`);
   }
+});
+
+test("counts that were held up for seconds cause no debt, and later ones count again", () => {
+  const { clock, network, hosts, limiters, first, flood } = rig({ maxCallsPerSecond: 100 });
+  network.held = [];
+  for (; clock.ms < 4_000; clock.ms += 25) {
+    for (const limiter of limiters.slice(1)) assert.equal(limiter.admit(false), undefined);
+    for (const host of hosts) host.limits.tick(clock.ms);
+  }
+  for (const deliver of network.held) deliver();
+  network.held = undefined;
+  assert.equal(first.check(false, 90), undefined);
+  flood(limiters, 3);
+  assert.ok(flood(limiters, 10) <= 1_030);
 });
 
 test("a keyspace's shard gets the share of its slots, even below one call per second", () => {

@@ -6,14 +6,19 @@ import type { Counter, Env } from "../../../shared/env/env.js";
 import { createOncePerMinuteLogLimiter } from "../../../shared/env/log-rate-limiter.js";
 import type { OpError } from "../../../shared/errors.js";
 import type { CallsPulse } from "../../../shared/raft/pulse.js";
-import type { ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
+import type { HostId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import type { AssignedLimits } from "../../../shared/types/shard-limits.js";
-import type { Transport } from "../../transport/port.js";
+import type { Hello, Transport } from "../../transport/port.js";
 import { type LimitedReplica, ShardLimiter, type ShardLimiterDeps } from "./shard-limiter.js";
 
 /** How often the counts of calls are sent, and sizes are refreshed. */
 const INTERVAL_MS = 100;
+/**
+ * Pulses that follow each other faster than they are sent were held up, by a pause of this process or of the network.
+ * After a silence of `silenceMs`, which is as long as a bucket remembers calls, their counts are too old to matter.
+ */
+const BACKLOG = { silenceMs: 1_000, gapMs: 0.75 * INTERVAL_MS };
 
 interface Replica extends LimitedReplica {
   readonly raft: { readonly membership: Membership };
@@ -35,6 +40,8 @@ export class HostLimits implements ShardLimiterDeps {
   readonly #deps: HostLimitsDeps;
   readonly #rejections: Readonly<Record<string, Counter>>;
   readonly #mayLog: (kind: string) => boolean;
+  /** The last pulse of each other host. */
+  readonly #lastPulses = new Map<HostId, { readonly atMs: TimeMs; readonly mayPrecedeBacklog: boolean }>();
   #assigned: ReadonlyMap<ShardId, AssignedLimits> = new Map();
   #nextMs: TimeMs = Number.NEGATIVE_INFINITY;
 
@@ -94,8 +101,14 @@ export class HostLimits implements ShardLimiterDeps {
     if (byTarget.size > 0) transport.flush();
   }
 
-  onPulse({ counts }: CallsPulse): void {
+  /** Counts the calls of another host. A backlog is ignored, or the calls of many seconds would count as one burst. */
+  onPulse({ hostId }: Pick<Hello, "hostId">, { counts }: CallsPulse): void {
     const nowMs = this.now();
+    const last = this.#lastPulses.get(hostId);
+    const gapMs = nowMs - (last?.atMs ?? Number.NEGATIVE_INFINITY);
+    const isBacklog = last?.mayPrecedeBacklog === true && gapMs < BACKLOG.gapMs;
+    this.#lastPulses.set(hostId, { atMs: nowMs, mayPrecedeBacklog: isBacklog || gapMs >= BACKLOG.silenceMs });
+    if (isBacklog) return;
     for (const { shardId, calls } of counts) this.#deps.replicas.get(shardId)?.limiter?.rate?.takeForPeer(calls, nowMs);
   }
 }
