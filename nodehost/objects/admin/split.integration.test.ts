@@ -173,12 +173,15 @@ for (const [level, copies] of [
   });
 }
 
-test("the children divide the remembered keys, the refused messages and the count of discarded ones", async () => {
+test("the children divide the remembered keys, the refused tasks and the count of discarded ones", async () => {
   const Box: ObjectDefinition = defineObject("box", {
     initial: () => ({ count: 0 }),
     commands: {
-      add({ state, send, key }) {
-        for (let n = 0; n < 60; n++) send(Box, key, "refuse");
+      add({ state, send, schedule, key, now }) {
+        for (let n = 0; n < 60; n++) {
+          send(Box, key, "refuse");
+          schedule(`t${n}`, now, "refuse");
+        }
         return ++state.count;
       },
       refuse() {
@@ -203,10 +206,12 @@ test("the children divide the remembered keys, the refused messages and the coun
   const counts = [
     sum(({ data }) => data.keys.bytes),
     sum(({ data }) => data.tables.rows.counts().get("keys") ?? 0),
-    sum(({ givenUp }) => givenUp.stored.length),
+    sum(({ givenUp }) => givenUp.kept.count),
+    sum(({ givenUp }) => givenUp.stored.length - givenUp.kept.count),
     sum(({ data }) => data.overflow.all[0]?.count ?? 0),
   ];
-  assert.deepEqual(counts, [keyBytes, KEYS.length, LIMITS.shardGivenUpMax, 60 * KEYS.length - LIMITS.shardGivenUpMax]);
+  const refused = 60 * KEYS.length;
+  assert.deepEqual(counts, [keyBytes, KEYS.length, refused, LIMITS.shardGivenUpMax, refused - LIMITS.shardGivenUpMax]);
 });
 
 test("a message that the parent has taken does not run again when its sender repeats it to a child", async () => {
