@@ -236,13 +236,13 @@ export const LIMITS = {
   objectHurriedTimersMax: 10_000,
   /**
    * Time for which an effect stays in its shard's list of given-up effects. An effect enters that list if it failed
-   * permanently and has no `failed` handler, or if an import has replaced its object. This value and the next two
-   * affect how entries are applied, so they must not change.
+   * permanently and has no `failed` handler, or if an import or an expiry has ended its object. This value and the next
+   * two affect how entries are applied, so they must not change.
    */
   objectGivenUpMs: 7 * 86_400_000,
-  /** Maximum length of a shard's list of given-up effects. It must not change; see `objectGivenUpMs`. */
+  /** Maximum length of a shard's list of given-up work, without refused messages. It must not change. */
   shardGivenUpMax: 1000,
-  /** Maximum size of a shard's list of given-up effects. It must not change; see `objectGivenUpMs`. */
+  /** Maximum size of a shard's list of given-up work, without refused messages. It must not change. */
   shardGivenUpBytesMax: 2 * 1024 * 1024,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
@@ -282,8 +282,8 @@ export const LIMITS = {
    */
   objectMessagesBytesMax: 64 * 1024 * 1024,
   /**
-   * Size of a shard's failed messages. Above it, the objects whose failed messages use the most space accept no further
-   * messages.
+   * Size of a shard's failed and refused messages. Above it, the objects with the most bytes of them accept
+   * no further messages.
    */
   objectParkedBytesMax: 128 * 1024 * 1024,
   /**
