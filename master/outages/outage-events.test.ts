@@ -19,8 +19,8 @@ class Rig {
   readonly #shards = new Map<number, ShardRecord>();
   #events = new OutageEvents(this.#evidence);
 
-  constructor(count = 1, isUpgraded = true) {
-    if (isUpgraded) this.world.raiseFeatureLevel();
+  constructor(count = 1) {
+    this.world.raiseFeatureLevel();
     const shard = this.world.view().db.shards.get(1) ?? assert.fail();
     for (let shardId = 1; shardId <= count; shardId++) this.#shards.set(shardId, { ...shard, shardId });
     for (const hostId of ["h1", "h2", "h3"]) this.report(hostId, []);
@@ -56,6 +56,12 @@ class Rig {
       const view = { ...this.world.view(), db: this.db };
       for (const command of this.#events.of(view, plan, this.world.nowMs)) this.world.commit(command);
     }
+  }
+
+  removeVoter(hostId: string): void {
+    const { confirmed = assert.fail(), ...shard } = this.#shards.get(1) ?? assert.fail();
+    const voters = new Map([...confirmed.voters].filter(([, on]) => on !== hostId));
+    this.#shards.set(1, { ...shard, confirmed: { ...confirmed, voters } });
   }
 
   changeMaster(): void {
@@ -146,13 +152,18 @@ test("the outage of 5,000 shards takes two events, and each shard finds its own 
   );
 });
 
-test("below feature level 11 an outage is recorded as text, which older masters can apply", () => {
-  const rig = new Rig(1, false);
-  rig.freeze(["h1", "h2"], 10_000);
-  rig.run(15_000);
-  assert.deepEqual(
-    rig.list({ shardId: 1 }).map(({ kind, outages }) => [kind, outages]),
-    [[OUTAGE_ENDED_EVENT, []]],
-  );
-  assert.ok(rig.world.commands.every(({ kind }) => kind !== "recordOutages"));
+test("old gaps prove no outage after a change of the voters, also to a new master", () => {
+  const rig = new Rig();
+  const gap = { fromMs: rig.world.nowMs - 7_000, toMs: rig.world.nowMs };
+  // At that time, h2 was a non-voting member.
+  const report = (): void => {
+    rig.report("h1", [{ ...gap, votes: 3 }]);
+    rig.report("h2", [{ ...gap, votes: 0 }]);
+    rig.run(10_000);
+  };
+  report();
+  rig.removeVoter("h3");
+  rig.changeMaster();
+  report();
+  assert.deepEqual(rig.list(), []);
 });

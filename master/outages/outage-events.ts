@@ -9,7 +9,6 @@
 import type { ShardId } from "../../shared/types/ids.js";
 import {
   type EventOutages,
-  isFeatureEnabled,
   type MasterCommand,
   type MasterStateView,
   membersOfShard,
@@ -56,7 +55,7 @@ export class OutageEvents {
   readonly #examinedMs = new Map<ShardId, number>();
   /** The sequence number of the first event that has not been read into `#recorded`. */
   #nextSequence = 0;
-  /** Below feature level 11, events list no shards. What ended before a predecessor's last one counts as recorded. */
+  /** Old events list no shards (event-retention.ts). What ended before the last of them counts as recorded. */
   #unlistedUntilMs = 0;
   /** Since when the plans have shown each shard as unavailable. */
   #unavailableSinceMs = new Map<ShardId, number>();
@@ -179,8 +178,8 @@ export class OutageEvents {
   }
 
   /**
-   * Ends the announced outages for which no gaps will come: the shard was deleted or restored on other hosts, its
-   * leader's state machine hung, or its hosts run version 0.10.
+   * Ends the announced outages for which no gaps will come: the shard was deleted or restored on other hosts, or its
+   * leader's state machine hung.
    */
   #unprovenEnds({ view, nowMs, toWallClock }: Cycle): ShardOutage[] {
     const current = new CurrentReports(view);
@@ -218,12 +217,7 @@ export class OutageEvents {
         text: shortenEventText(describeOutages(db, shards) + detail),
         atMs,
       } as const;
-      const outages = { shards, hostIds: hostsOf(db, shards) };
-      if (isFeatureEnabled(db, "recordOutages")) commands.push({ kind: "recordOutages", ...event, outages });
-      else {
-        commands.push({ kind: "appendEvent", ...event });
-        this.#note(outages);
-      }
+      commands.push({ kind: "recordOutages", ...event, outages: { shards, hostIds: hostsOf(db, shards) } });
     }
     return commands;
   }

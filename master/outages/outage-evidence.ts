@@ -2,13 +2,16 @@
  * Derives a shard's outages from the gaps that its members report, which are the periods in which a member had no
  * contact with a leader (nodehost/engine/leader-gaps.ts).
  *
- * Invariant: silence is no evidence. An outage is proven only by members that report a gap, and only if the other
- * members are no quorum. So a host that is frozen or cut off alone causes none, and neither does a failure of NATS.
+ * Invariants:
+ * - Silence is no evidence. An outage is proven only by members that report a gap, and only if the other members are no
+ *   quorum. So a host that is frozen or cut off alone causes none, and neither does a failure of NATS.
+ * - A gap counts against the votes that the shard had at its time. Gaps are reported for an hour, and one member of
+ *   three must not prove an outage when a repair later leaves two voters for a moment.
  */
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { isQuorum } from "../../shared/types/quorum.js";
+import { isQuorum, toleratedLosses, totalVotes } from "../../shared/types/quorum.js";
 import type { ReportView } from "../detect/index.js";
 
 /** A report that was delayed makes its host seem younger. So the earliest start among this many reports counts. */
@@ -36,6 +39,8 @@ interface MemberGap {
   readonly fromMs: number;
   /** Undefined while the gap is open. */
   readonly toMs: number | undefined;
+  /** See `LeaderGap.votes`. */
+  readonly votes: number | undefined;
   /** When the host last reported the gap. */
   readonly heardMs: number;
   /** Only for a restarted host: the last report of its previous start. */
@@ -98,7 +103,7 @@ export class OutageEvidence {
       const [fromMs, toMs] = [startMs + gap.fromMs, gap.toMs === undefined ? undefined : startMs + gap.toMs];
       const stoppedMs = gap.fromMs === 0 ? (before?.heardMs ?? NEVER) : undefined;
       const contactMs = stoppedMs === undefined ? fromMs : (before?.openSinceMs.get(shardId) ?? stoppedMs);
-      return { replicaId, contactMs, fromMs, toMs, heardMs, stoppedMs };
+      return { replicaId, contactMs, fromMs, toMs, votes: gap.votes, heardMs, stoppedMs };
     });
   }
 
@@ -150,5 +155,8 @@ export class OutageEvidence {
 }
 
 function preventQuorum(membership: Membership, absent: readonly MemberGap[]): boolean {
+  const votes = absent.map((gap) => gap.votes ?? totalVotes(membership)).filter((count) => count > 0);
+  if (votes.length <= toleratedLosses(Math.max(1, ...votes))) return false;
+  // A replica that was away may have missed a change of the members, so the current members must agree.
   return !isQuorum(membership, (id) => !absent.some(({ replicaId }) => replicaId === id));
 }

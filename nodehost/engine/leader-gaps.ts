@@ -6,6 +6,7 @@
  * A gap alone is no outage, because the other members may have served without this replica. No decision depends on gaps.
  */
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
+import { totalVotes, type Voting } from "../../shared/types/quorum.js";
 import type { ClusterInfo, LeaderGap } from "../../shared/types/replica-report.js";
 import type { EventSink, HostEvent } from "./ports/events.js";
 
@@ -20,9 +21,10 @@ const PRUNE_INTERVAL_MS = 60_000;
 
 /** The part of a replica that `LeaderGaps` needs. */
 export interface GapReplica {
+  readonly replicaId: ReplicaId;
   readonly working: boolean;
   readonly electionTimeoutMs: number;
-  readonly raft: { readonly leaderId: ReplicaId; readonly leaderContactMs: TimeMs };
+  readonly raft: { readonly leaderId: ReplicaId; readonly leaderContactMs: TimeMs; readonly membership: Voting };
 }
 
 export interface LeaderGapsDeps {
@@ -147,7 +149,7 @@ export class LeaderGaps {
     const { fromMs } = last;
     if (fromMs !== 0 && toMs - fromMs < GAP_MS_MIN) this.#set(shardId, gaps.slice(0, -1));
     else {
-      this.#set(shardId, gaps.with(-1, { fromMs, toMs }));
+      this.#set(shardId, gaps.with(-1, { fromMs, toMs, votes: votesOf(this.#deps.replicas.get(shardId)) }));
       this.#hasEnded = true;
     }
   }
@@ -162,4 +164,13 @@ export class LeaderGaps {
     if (gaps.length === 0) this.#gaps.delete(shardId);
     else this.#gaps.set(shardId, gaps);
   }
+}
+
+/** Returns `LeaderGap.votes`. The members of a joint pair share one vote, which only the incoming member reports. */
+function votesOf(replica: GapReplica | undefined): number {
+  if (replica === undefined) return 0;
+  const { replicaId, raft } = replica;
+  const { voters, witnesses, joint } = raft.membership;
+  const hasVote = (voters.has(replicaId) || witnesses.has(replicaId)) && replicaId !== joint?.outgoing;
+  return hasVote ? totalVotes(raft.membership) : 0;
 }

@@ -74,6 +74,11 @@ export interface LeaderGap {
   readonly fromMs: number;
   /** Absent while the period lasts. */
   readonly toMs?: number;
+  /**
+   * The number of votes in the shard when the period ended, or 0 if the replica had none of them. Absent while the
+   * period lasts, and from hosts of 0.11.
+   */
+  readonly votes?: number;
 }
 
 /** Why a running replica does not apply its shard's entries in time, or should not serve the shard. */

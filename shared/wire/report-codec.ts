@@ -378,7 +378,8 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
 
 function gapFromWire(m: drumline.v1.LeaderGap.$Properties): LeaderGap {
   const fromMs = checkUintField(m.fromMs, "fromMs");
-  return m.toMs ? { fromMs, toMs: checkUintField(m.toMs, "toMs") } : { fromMs };
+  const votes = typeof m.votes === "number" && { votes: checkUintField(m.votes, "votes") };
+  return m.toMs ? { fromMs, toMs: checkUintField(m.toMs, "toMs"), ...votes } : { fromMs };
 }
 
 /** Decodes why a replica refuses writes. An unknown cause from a later version is read as "disk". */

@@ -412,6 +412,14 @@ export const MASTERS: readonly Mutant[] = [
     tests: ["master/plan/permanent-faults.integration.test.ts"],
   },
   {
+    id: "old-gap-becomes-outage",
+    file: "master/outages/outage-evidence.ts",
+    find: "gap.votes ?? totalVotes(membership)",
+    replace: "totalVotes(membership) + 0 * gap.replicaId",
+    invariant: "a repair turns the earlier freeze of one host into an outage (M29)",
+    tests: ["test/sim/system/host-deaths.integration.test.ts"],
+  },
+  {
     id: "overload-replaces-follower",
     file: "master/plan/pass/plan-context.ts",
     find: "?.load.overload !== undefined;",

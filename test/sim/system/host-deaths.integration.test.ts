@@ -52,6 +52,25 @@ test("a shard is repaired five times, although each new host dies soon after its
   assert.equal(run.result().problem, "");
 });
 
+test("a repair does not turn the earlier freeze of one host into an outage (M29)", async () => {
+  const downAfterMs = 2 * DOWN_MS;
+  const { run, system, world, view } = createRun({ hosts: 4, shards: 4, downAfterMs });
+  await run.begin();
+  system.freeze(0, 7_000);
+  await world.run(2 * downAfterMs);
+  run.kill(1);
+  await world.when("the repair", () => !view()?.db.placedCounts.get(system.hostIdOf(1)), 4 * downAfterMs);
+  await world.run(downAfterMs);
+  assert.equal(run.result().problem, "");
+  const outagesOf = () => view()?.db.events.flatMap(({ outages }) => outages?.shards ?? []) ?? [];
+  assert.deepEqual(outagesOf(), []);
+
+  for (const number of [0, 2]) system.freeze(number, 7_000);
+  await world.run(2 * downAfterMs);
+  assert.equal(outagesOf().filter(({ endedAtMs }) => endedAtMs > 0).length, 4, "real outages are still recorded");
+  assert.equal(run.result().problem, "");
+});
+
 test("hosts that have just joined are all candidates for a new shard", async () => {
   const { system, world, view } = createRun({ hosts: 7, downAfterMs: 300_000 });
   for (const { number } of system.masterMachines) system.start(number);
