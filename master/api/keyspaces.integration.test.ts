@@ -6,6 +6,7 @@ import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
+import { Tenants } from "../../test/kit/tenants.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
 const TIMEOUT = { timeoutMs: HANG_MS };
@@ -78,4 +79,34 @@ test("shards whose objects cannot be checked against their new slots form no key
     deployment.callAt(leaderId, MASTER_SERVICE.createKeyspace, { ...shards, name: "main", shardIds }),
     codeIs("DL_ERR_SHARD_NOT_READY", /cannot check that the objects of shard \d+ lie in its range/),
   );
+});
+
+test("the shards of a deleted keyspace start no task, also after a restart, until they form a keyspace again", async (t) => {
+  const tenants = await Tenants.open(t, 1);
+  const { b, masters, paid } = tenants;
+  const countOf = (name: string): number => paid.filter((text) => text === name).length;
+  const pays = (name: string, before = countOf(name)) => eventually(`${name} pays`, () => countOf(name) > before + 5);
+  for (const name of ["acme", "globex"]) {
+    const note = (await tenants.keyspace(name, 1))("plan");
+    await note.set(name);
+    await note.start();
+    await pays(name);
+  }
+  const existingShards = (await masters.keyspace("acme")).shards.map(({ shardId }) => shardId);
+  await masters.deleteKeyspace("acme");
+  // The host learns of the deletion with the reply to its next report. Globex serves as the clock.
+  let stoppedAt = 0;
+  for (let round = 0; countOf("acme") !== stoppedAt; round++) {
+    assert.ok(round < 40, "acme keeps paying");
+    stoppedAt = countOf("acme");
+    await pays("globex");
+  }
+  await b.d.closeHost(0);
+  await tenants.openHost(0);
+  await eventually("its leader", () => b.hosts[0]?.getLeaderId(existingShards[0] ?? 0));
+  await pays("globex");
+  assert.equal(countOf("acme"), stoppedAt);
+
+  await masters.createKeyspace("acme", { app: "notes", existingShards });
+  await pays("acme");
 });

@@ -38,6 +38,8 @@ export interface AssignedLimits {
   readonly limits: ShardLimits;
   /** The number of slots that the shard has in its keyspace; 0 if the limits are the shard's own. */
   readonly slots: number;
+  /** Set if the masters have deleted the shard's keyspace, so that the shard starts no task. From feature level 12. */
+  readonly isKeyspaceDeleted?: true;
 }
 
 /** The codes with which a limit rejects a call. */
@@ -46,6 +48,8 @@ export type LimitErrorCode = (typeof LIMIT_ERROR_CODES)[number];
 
 /** Checks calls against a shard's `access` and `maxCallsPerSecond`. The code that runs objects uses this interface. */
 export interface CallLimiter {
+  /** See `AssignedLimits.isKeyspaceDeleted`. */
+  readonly isKeyspaceDeleted: boolean;
   /** Returns the error if `access` forbids the call. */
   checkAccess(isWrite: boolean): OpError | undefined;
   /** Returns the error if either limit forbids the call, and otherwise counts the call. */

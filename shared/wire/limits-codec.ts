@@ -55,6 +55,7 @@ export function assignedLimitsFromWire(
     shardId: checkPositiveField(row.shardId, "shardId"),
     limits: limitsFromWire(row.limits) ?? {},
     slots: checkUintField(row.slots, "slots"),
+    ...(row.isKeyspaceDeleted === true && { isKeyspaceDeleted: true as const }),
   }));
 }
 

@@ -9,6 +9,7 @@ import type { AssignedLimits, ShardLimits } from "../../../shared/types/shard-li
 import { type KeyspaceRecord, slotRangesOfKeyspace } from "./keyspaces.js";
 import type { SlotBounds } from "./splits.js";
 import type { MasterStateView } from "./state.js";
+import { isFeatureEnabled } from "./supports.js";
 import type { ShardSpec } from "./types.js";
 
 /** Returns the spec with other limits. */
@@ -43,15 +44,24 @@ function sharesOf({ keyspaces }: MasterStateView): ReadonlyMap<ShardId, Assigned
   return shares;
 }
 
-/** Returns the limits of a shard, or undefined if it has none. */
+/** Hosts of 0.11 would drop this mark, and their digest would never match. */
+function isKeyspaceDeleted(db: MasterStateView, shardId: ShardId): boolean {
+  return db.formerSlots.has(shardId) && isFeatureEnabled(db, "commandsOf12");
+}
+
+/** Returns the limits of a shard, or undefined if it has none and its keyspace is not deleted. */
 export function limitsOfShard(db: MasterStateView, shardId: ShardId): AssignedLimits | undefined {
   const limits = db.ownLimits.get(shardId);
+  if (isKeyspaceDeleted(db, shardId)) return { shardId, limits: limits ?? {}, slots: 0, isKeyspaceDeleted: true };
   return limits === undefined ? sharesOf(db).get(shardId) : { shardId, limits, slots: 0 };
 }
 
-/** Yields the limits of all shards that have any. */
+/** Yields `limitsOfShard` for all shards. */
 export function* allShardLimits(db: MasterStateView): Generator<AssignedLimits> {
-  for (const [shardId, limits] of db.ownLimits.entries()) yield { shardId, limits, slots: 0 };
+  for (const [shardId] of new Map<ShardId, unknown>([...db.ownLimits.entries(), ...db.formerSlots.entries()])) {
+    const own = limitsOfShard(db, shardId);
+    if (own !== undefined) yield own;
+  }
   yield* sharesOf(db).values();
 }
 

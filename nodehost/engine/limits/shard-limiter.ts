@@ -63,6 +63,7 @@ export class ShardLimiter implements CallLimiter {
   #isShare = false;
   #limits: ShardLimits = {};
   rate: CallRate | undefined;
+  isKeyspaceDeleted = false;
   /** The errors are reused, because a rejection must cost far less than the call. */
   readonly #errors = new Map<LimitErrorCode, OpError>();
   /** Size of the writes that this host has accepted, and that have no result yet. */
@@ -81,6 +82,7 @@ export class ShardLimiter implements CallLimiter {
   assign(assigned: AssignedLimits): void {
     this.#limits = shareOfLimits(assigned);
     this.#isShare = assigned.slots > 0;
+    this.isKeyspaceDeleted = assigned.isKeyspaceDeleted === true;
     this.#errors.clear();
     const perSecond = this.#limits.maxCallsPerSecond;
     if (perSecond === this.rate?.perSecond) return;

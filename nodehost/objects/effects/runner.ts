@@ -23,7 +23,7 @@ import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { failedAnswer } from "../commands/app-invoker.js";
 import type { CrashGuard } from "../guards/crash-guard.js";
-import { activityVerdictOf, taskTooNewReason } from "../guards/gate.js";
+import { activityVerdictOf, DELETED_KEYSPACE_POLL_MS, isKeyspaceDeleted, taskTooNewReason } from "../guards/gate.js";
 import {
   commitEntry,
   INTERNAL_REQUEST_OPTIONS,
@@ -332,7 +332,11 @@ export class EffectRunner {
     let sleepMs: number | undefined;
     if (isRunner) {
       this.#renewedMs = startMs;
-      sleepMs = this.#serve();
+      // Attempts that have begun still end, and their results are stored.
+      if (isKeyspaceDeleted(this.#replica)) {
+        this.#resign();
+        sleepMs = DELETED_KEYSPACE_POLL_MS;
+      } else sleepMs = this.#serve();
     } else {
       this.#resign();
       if (this.#isSilent(this.#renewedMs)) this.#abandonAll();

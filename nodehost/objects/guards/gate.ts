@@ -100,6 +100,17 @@ export function canRunInShardState(work: ActivityKind, shard: Shard): boolean {
   return activityVerdictOf(work, shard) === "runs";
 }
 
+/** A shard whose keyspace is deleted checks this often whether it has joined another keyspace. */
+export const DELETED_KEYSPACE_POLL_MS = 1_000;
+
+/**
+ * True if the masters have deleted the shard's keyspace, so that the shard starts no task. This is no column of the table,
+ * because it is not part of the replicated state: each host gets it with the limits of its shards, and stores it.
+ */
+export function isKeyspaceDeleted(replica: Pick<ReplicaPort, "limiter">): boolean {
+  return replica.limiter?.()?.isKeyspaceDeleted === true;
+}
+
 /**
  * Returns the error for a request that a shard refuses because it is being split (frozen) or was split (retired). Only
  * the error of a frozen shard is retryable.

@@ -6,6 +6,7 @@ import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { EffectRunner } from "../effects/runner.js";
+import { isKeyspaceDeleted } from "../guards/gate.js";
 import { shardClockAheadOfHostMs } from "../maintenance/shard-clock.js";
 import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { taskDisplayName } from "../state/formats/task.js";
@@ -116,16 +117,16 @@ export class ObjectShardMeter {
       effects: tasks.effects,
       runningEffects: this.#workers.effects.running,
       // Omit the failed tasks of a shard that runs none, because they would raise an alert that nobody can clear.
-      failing: Array.from(runsNoTasks(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
+      failing: Array.from(runsNoTasks(this.#replica) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: taskDisplayName(name), count: all.size, stopped };
       }),
       givenUp: Array.from(
-        runsNoTasks(machine) ? [] : machine.givenUp.countsAt(this.#replica.time()),
+        runsNoTasks(this.#replica) ? [] : machine.givenUp.countsAt(this.#replica.time()),
         ({ type, name, count }) => {
           return { type, method: taskDisplayName(name), count };
         },
       ),
-      givenUpOverflow: (runsNoTasks(machine) ? [] : machine.data.overflow.all).reduce(
+      givenUpOverflow: (runsNoTasks(this.#replica) ? [] : machine.data.overflow.all).reduce(
         (sum, { count }) => sum + count,
         0,
       ),
@@ -175,7 +176,7 @@ export class ObjectShardMeter {
     let oldestMs = Math.min(this.#workers.scheduler.nextDueMs ?? now, sent === undefined ? now : sentAtMs(sent));
     oldestMs = Math.min(oldestMs, this.#workers.effects.oldestDueMs);
     for (const { tasks } of this.#workers.waiting.objects) oldestMs = Math.min(oldestMs, tasks[0]?.dueMs ?? now);
-    if (now - oldestMs < OVERDUE_MS || runsNoTasks(machine)) {
+    if (now - oldestMs < OVERDUE_MS || runsNoTasks(this.#replica)) {
       this.#overdueSinceMs = undefined;
       return 0;
     }
@@ -184,7 +185,7 @@ export class ObjectShardMeter {
   }
 }
 
-/** True for a restored shard that is still paused, and for the sealed shard that it has replaced. */
-function runsNoTasks(machine: ReplicaPort["machine"]): boolean {
-  return machine.isSealed || isPausedAfterRestore(machine);
+/** True for a restored shard that is still paused, for a sealed shard, and for a shard of a deleted keyspace. */
+function runsNoTasks(replica: ReplicaPort): boolean {
+  return replica.machine.isSealed || isPausedAfterRestore(replica.machine) || isKeyspaceDeleted(replica);
 }

@@ -11,7 +11,14 @@
 
 import type { Delay } from "../../../shared/objects/operations.js";
 import type { CrashGuard } from "../guards/crash-guard.js";
-import { activityOfTask, canRunInShardState, conditionBlocks, expiredObjectWaitReason } from "../guards/gate.js";
+import {
+  activityOfTask,
+  canRunInShardState,
+  conditionBlocks,
+  DELETED_KEYSPACE_POLL_MS,
+  expiredObjectWaitReason,
+  isKeyspaceDeleted,
+} from "../guards/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
 import { BackgroundJob } from "../runtime/background-job.js";
@@ -131,6 +138,10 @@ export class TaskScheduler {
     // The shard's state is checked only for "message", but the result applies to all kinds of tasks. They share these
     // queues, so a paused, frozen or retired shard stops them together.
     if (!election.isRunner || !canRunInShardState("message", machine)) return void this.reset();
+    if (isKeyspaceDeleted(this.#replica)) {
+      this.reset();
+      return DELETED_KEYSPACE_POLL_MS;
+    }
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const now = shardTime(this.#replica);

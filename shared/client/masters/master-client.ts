@@ -498,7 +498,7 @@ export class MasterClient {
     });
   }
 
-  /** Deletes a keyspace. Its shards stay as ordinary shards, unless `deleteShards` is true. */
+  /** Deletes a keyspace. Unless `deleteShards` is true, its shards keep their data, but start no timer or effect. */
   async deleteKeyspace(
     name: string,
     options?: OrderOptions & {
