@@ -128,6 +128,8 @@ const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
   fceb3eff: OF_04,
   "5b8cd093": OF_05,
   "2698ab05": OF_10,
+  // Its new entries are in `machine.json.gz`, and its new records of shard 0 in `tenants/`.
+  "0868bf46a": OF_10,
 };
 
 for (const release of volume([GATE_RECORDING], recordings())) {
