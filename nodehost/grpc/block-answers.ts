@@ -82,22 +82,23 @@ export class BlockAnswers implements CallBatch {
 
   async lookUp<Query extends BatchCallRef>(
     queries: Iterable<Query>,
-    find: (query: Query) => ObjectAnswer,
+    find: (query: Query) => ObjectAnswer | undefined,
   ): Promise<void> {
     for (const query of queries) {
       const { position } = query;
       const memory = this.#block.memory.sibling();
       while (memory.nextTurn !== undefined) await memory.nextTurn;
-      let answer: ObjectAnswer;
+      let answer: ObjectAnswer | undefined;
       try {
         memory.beginLookUp();
         answer = find(query);
-        memory.endLookUp(answer.value.length);
+        memory.endLookUp(answer?.value.length ?? 0);
       } catch (error) {
         this.fail(position, error);
         continue;
       }
-      if (answer.value.length > PACKABLE_PAYLOAD_BYTES_MAX) this.#sendAlone(position, answer, memory);
+      if (answer === undefined) memory.end();
+      else if (answer.value.length > PACKABLE_PAYLOAD_BYTES_MAX) this.#sendAlone(position, answer, memory);
       else {
         memory.end();
         this.#pack(position, answer);

@@ -13,6 +13,7 @@ import type { MethodNamesByType } from "./calls/rollout-detector.js";
 import { SplitCalls } from "./calls/split-calls.js";
 import type { AppInvoker } from "./commands/app-invoker.js";
 import { CommandExecutor } from "./commands/command-executor.js";
+import { MadeUpStore } from "./commands/made-up-store.js";
 import { publicMethodNames } from "./commands/method.js";
 import { EffectCalls } from "./effects/effect-calls.js";
 import type { EffectLimiter } from "./effects/effect-limiter.js";
@@ -20,6 +21,8 @@ import { EffectRunner } from "./effects/runner.js";
 import { CrashGuard } from "./guards/crash-guard.js";
 import type { CrashMarker } from "./guards/crash-marker.js";
 import { canRunInShardState } from "./guards/gate.js";
+import { FeedComparer } from "./maintenance/feed-comparer.js";
+import { IndexBuilder } from "./maintenance/index-builder.js";
 import { IndexComparer } from "./maintenance/index-comparer.js";
 import { KeyEvictor } from "./maintenance/key-evictor.js";
 import { MaintenanceJob } from "./maintenance/maintenance-job.js";
@@ -46,7 +49,7 @@ export interface SharedObjectParts {
 function partsOf(replica: ReplicaPort, { application, limiter, marker }: SharedObjectParts) {
   // The election decides whether this replica is the runner. The clock gives the time for the work that the runner
   // commits: commands, tasks and effects.
-  const election = new RunnerElection(replica);
+  const election = new RunnerElection(replica, application.random);
   const clock = new ShardClock(replica, election);
   const running = { ...replica, time: () => clock.now() };
   const crashGuard = new CrashGuard(replica, marker, () => election.wakeJobs());
@@ -71,16 +74,20 @@ function partsOf(replica: ReplicaPort, { application, limiter, marker }: SharedO
     slices,
   });
   const scheduler = new TaskScheduler(running, { election, executor, crashGuard, waiting, expirer });
-  const indexes = new IndexComparer(replica.machine, application);
-  const maintenance = new MaintenanceJob(replica, election, application, indexes);
+  const indexes = new IndexComparer(replica.machine, application, election);
+  const madeUp = new MadeUpStore(replica, election, executor);
+  const feedComparer = new FeedComparer(replica, application);
+  const builder = new IndexBuilder(replica, application, indexes, madeUp);
+  const maintenance = new MaintenanceJob(replica, election, builder, feedComparer);
   const keys = new KeyEvictor(replica, election);
 
   // Calls and operations.
   const splitCalls = new SplitCalls(replica);
   const admission = new CallAdmission(replica, application, counters);
-  const reads = new ObjectReads(replica, { application, admission, counters, expiry, splitCalls, slices, indexes });
+  const ofReads = { application, admission, counters, expiry, splitCalls, slices, indexes, madeUp };
+  const reads = new ObjectReads(replica, ofReads);
   const delays = () => [...courier.delays(), ...scheduler.delays()];
-  const operated = { replica, application, election, inbox, expiry, reads, delays };
+  const operated = { replica, application, election, inbox, expiry, reads, delays, madeUp, feedComparer };
   const calls = new ObjectCallDispatcher(replica, {
     admission,
     election,

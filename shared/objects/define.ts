@@ -72,11 +72,11 @@ const RETRY_PARTS = new OptionTable<NonNullable<EffectDefinition["retry"]>>(
   { selects: true },
 );
 const DROPPED_PARTS = new OptionTable<NonNullable<ObjectDefinition["dropped"]>>(
-  { types: ANY, collections: ANY },
+  { types: ANY, collections: ANY, fields: ANY },
   { selects: true },
 );
-/** The key of a definition's `InitialAtLoad`. It is registered, because another copy of this package may read it. */
-const INITIAL_AT_LOAD = Symbol.for("drumline.initialAtLoad");
+/** The key of a definition's initial state at load. It is registered, because another copy of this package may read it. */
+const INITIAL_AT_LOAD = Symbol.for("drumline.initialStateAtLoad");
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
 const PARTS = new OptionTable<Omit<ObjectDefinition, "name">>(
   {
@@ -250,23 +250,13 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
   return Object.freeze(Object.defineProperty(defined, INITIAL_AT_LOAD, { value: atLoad }));
 }
 
-/** What `initial` returned when its module was loaded. */
-export interface InitialAtLoad {
-  readonly state: PlainObjectOrArray;
-  /** The top-level keys of `state`, except those that differ from call to call. An array has none. */
-  readonly fields: readonly string[];
-}
-
 /** Returns what `initial` returned in `defineObject`. For a modified copy of a definition, it calls `initial` now. */
-export function initialStateAtLoadOf(definition: ObjectDefinition): InitialAtLoad {
+export function initialStateAtLoadOf(definition: ObjectDefinition): PlainObjectOrArray {
   return Object(definition)[INITIAL_AT_LOAD] ?? sampleInitial(definition.name, definition.initial);
 }
 
-function sampleInitial(name: string, initial: () => object): InitialAtLoad {
-  const state = copyStateAsStored(initial(), `${name}: the initial state`, { strict: false });
-  const again = Object(initial());
-  const isField = (key: string): boolean => key.isWellFormed() && Object.hasOwn(again, key);
-  return { state, fields: Array.isArray(state) ? [] : Object.keys(state).filter(isField) };
+function sampleInitial(name: string, initial: () => object): PlainObjectOrArray {
+  return copyStateAsStored(initial(), `${name}: the initial state`, { strict: false });
 }
 
 function checkDropped(name: string, dropped: unknown): void {

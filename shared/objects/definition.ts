@@ -252,15 +252,20 @@ export type IndexFunctions<State> = Readonly<Record<string, (state: State) => In
 /** The parts of an object definition besides its methods: the initial state, the version, and optional callbacks. */
 export interface Hooks<State, Collections = unknown> {
   /**
-   * Returns the state of an object that does not exist yet. If a release adds a top-level field here, existing objects
-   * get that field too.
+   * Returns the state of an object that does not exist yet. If a release adds a field here, at any depth of plain
+   * objects, existing objects get that field too.
    */
   readonly initial: () => State;
   /**
-   * Names the types, or the collections of this type, that this release has dropped on purpose. A release that drops one
-   * name and adds another looks like a rename, so without this list, calls to the new name fail.
+   * Names the types, or the collections and fields of this type, that this release has dropped on purpose. A release that
+   * drops one name and adds another looks like a rename, so without this list, calls fail. A nested field is named as
+   * in "limits.daily".
    */
-  readonly dropped?: { readonly types?: readonly string[]; readonly collections?: readonly string[] };
+  readonly dropped?: {
+    readonly types?: readonly string[];
+    readonly collections?: readonly string[];
+    readonly fields?: readonly string[];
+  };
   /** Runs like a command when the time that was set with `wakeAt` is reached. */
   alarm?(context: CommandContext<State, NoInfer<Collections>>): void;
   /** Version of the state's schema, from 1. Raise it when older code could not work with the new states. Default 1. */

@@ -51,7 +51,7 @@ export function parseMigration(what: string, given: unknown): Migrate {
     }
     return value;
   };
-  // Hosts compare the source text of functions to detect that the application has corrected its code. But the wrapper
+  // A task that has crashed hosts runs again when the source text of its type changes (crash-guard.ts). But the wrapper
   // `migrate` above has the same source text whatever its steps are. So its `toString` returns the text of every step.
   const text = steps.map(({ version, run }) => `${version}: ${run}`).join("\n");
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });

@@ -49,7 +49,7 @@ export interface ObjectRecord {
   readonly version?: number;
   readonly state?: unknown;
   /**
-   * The top-level fields of `initial` that the object has deleted. Any other field that the state lacks was added after
+   * The fields of `initial` that the object has deleted. Any other field that the state lacks was added after
    * the export, and is filled in.
    */
   readonly deleted?: readonly string[];

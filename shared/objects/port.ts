@@ -109,9 +109,13 @@ export interface CallBatch extends BatchResultSink {
   failAll?(error: unknown): void;
   /**
    * Runs `find` for each query, and completes the query with what `find` returns or throws. If there is no memory for
-   * its answer, the query fails with DL_ERR_SYSTEM_BUSY instead. Never rejects.
+   * its answer, the query fails with DL_ERR_SYSTEM_BUSY instead. If `find` returns undefined, the query stays open.
+   * Never rejects.
    */
-  lookUp<Query extends BatchCallRef>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
+  lookUp<Query extends BatchCallRef>(
+    queries: Iterable<Query>,
+    find: (query: Query) => ObjectAnswer | undefined,
+  ): Promise<void>;
 }
 
 /** Asks for the keys of a shard's objects of one type, in the order in which JavaScript sorts strings. */

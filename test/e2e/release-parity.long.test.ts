@@ -41,9 +41,8 @@ type Expectation = readonly [call: string, result: RegExp];
 
 const FILLED: readonly Expectation[] = [
   ["account/ann/limit", /^100$/],
-  ["account/ann/id", /DL_ERR_COMMAND_FAILED.*state\.id is not stored/],
-  ["account/ann/unlimit", /^true$/],
   ["account/ann/id", /^"string"$/],
+  ["account/ann/unlimit", /^true$/],
   ["account/ann/limit", /^"none"$/],
 ];
 const RELEASES: readonly (readonly [Parameters<typeof moduleOf>[0], ...Expectation[]])[] = [

@@ -37,7 +37,7 @@ type LogConfig = Partial<typeof SHORT_LOGS>;
 const CACHE_BYTES = 8_000;
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
-function shardOf(key: string): number {
+export function shardOf(key: string): number {
   return 1 + (hashKeyToSlot(key) % SHARDS.length);
 }
 

@@ -59,6 +59,8 @@ export class ObjectShards {
   /** If true, the disk has space only for deletions. */
   isDiskFull = false;
   logRefusal: OpError | undefined;
+  /** If set, the keyspace is read-only. */
+  writeRefusal: OpError | undefined;
   /** Whether more writes fit next to those in flight. `resume` is the callback of a shard that waits until they do. */
   hasRoom = true;
   resume: (() => boolean) | undefined;
@@ -226,6 +228,10 @@ export class ObjectShards {
         },
         accepts: () => (this.isDiskFull ? "deletions" : this.logRefusal === undefined ? "all" : "nothing"),
         refuse: () => this.logRefusal ?? new OpError("DL_ERR_DISK_FULL"),
+      },
+      limiter: () => {
+        const check = (isWrite: boolean) => (isWrite ? this.writeRefusal : undefined);
+        return this.writeRefusal && { checkAccess: check, admit: check, refund() {}, isKeyspaceDeleted: false };
       },
       readPoint: async () => {},
       propose: (cmd, _, settled, onlyDeletes = false) => {

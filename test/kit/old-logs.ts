@@ -1,13 +1,14 @@
 /**
- * Logs of object shards below feature level 10, which no current code can write. old-logs.json has them as release 0.10
- * wrote them in `ObjectShards`, with the object types of the tests that replay them. A recording never changes.
+ * Logs of object shards that earlier releases have written. old-logs.json has them as release 0.10
+ * wrote them in `ObjectShards`, with the object types of the tests that replay them. Release 0.11 has written those of
+ * level 11. A recording never changes.
  */
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { brotliDecompressSync } from "node:zlib";
 
-/** The entries of one shard in hexadecimal, and the hash of the state that they gave in 0.10. */
+/** The entries of one shard in hexadecimal, and the hash of the state that they gave in that release. */
 interface OldLog {
   readonly entries: readonly string[];
   readonly hash: string;

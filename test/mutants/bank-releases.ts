@@ -67,6 +67,23 @@ const BUGS: readonly Mutant[] = [
     ...BY_RELEASES,
   },
   {
+    id: "made-up-value-is-shown",
+    file: "nodehost/objects/releases/unstored-values.ts",
+    find: "    this.#met.push(value);",
+    replace: '    if (value.key === "") this.#met.push(value);',
+    invariant: "an id that a reader has seen changes without a command",
+    ...BY_RELEASES,
+  },
+  {
+    id: "changed-migration-is-missed",
+    file: "nodehost/objects/maintenance/feed-comparer.ts",
+    find: "else if (current.output !== known.output)",
+    replace: "else if (current.output < 0)",
+    invariant: "a mirror keeps what an earlier migrate has returned",
+    unseen: BY_RELEASES.unseen,
+    tests: ["nodehost/objects/feed/feed-formats.test.ts"],
+  },
+  {
     id: "refused-object-expires",
     file: "nodehost/objects/guards/gate.ts",
     find: '"waits",   "runs"]),\n  effect:',

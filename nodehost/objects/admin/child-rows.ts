@@ -2,6 +2,7 @@
  * Decides which objects and rows (state/stores/shard-data.ts) of a split's parent go to a child, and recomputes the
  * child's totals. This relies on the order within a snapshot: all objects come before the first row.
  */
+
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyBytesToSlot, hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { decodeIndexValue, readSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
@@ -9,6 +10,7 @@ import { decodeValue, encodeValue, isPlain, ValueReader, ValueWriter } from "../
 import { INDEX_FAILURE_MARKER, isIndexFailure } from "../state/formats/data-changes.js";
 import { readObjectRowRefs } from "../state/formats/stored-object.js";
 import { CHANGE_LOG_PREFIX } from "../state/stores/change-log.js";
+import { FINGERPRINT_ROW_PREFIX, feedItemOf } from "../state/stores/feed-fingerprints.js";
 import {
   IMPORT_HELD_OBJECT_ROW_PREFIX,
   IMPORT_PROGRESS_ROW_PREFIX,
@@ -134,6 +136,9 @@ export class ChildRows {
       // Both children get the whole change log, so a reader's position in the parent is also valid in each child.
       case CHANGE_LOG_PREFIX:
         return true;
+      // Both children get the epoch of each type, whose key has no space.
+      case FINGERPRINT_ROW_PREFIX:
+        return !key.includes(" ") || this.#has(hashKeyToSlot(feedItemOf(key.slice(key.indexOf(" ") + 1)).key));
       case KEY_ROW_PREFIX:
       case OVERFLOW_ROW_PREFIX:
         return this.#has(new ValueReader(r.blob()).varint());

@@ -13,7 +13,6 @@ import { migrationStepsOf } from "../../../shared/objects/migration.js";
 import type { RowKey } from "../../../shared/objects/order.js";
 import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
 import {
-  copyValue,
   decodeValue,
   EXACT_ENCODING,
   encodeWith,
@@ -27,11 +26,13 @@ import { isDiscardableEffectResult, stateTooLargeReason } from "../commands/outc
 import { Mistake } from "../drafts/draft-node.js";
 import { objectTooNewReason, taskTooNewReason } from "../guards/gate.js";
 import { InitialFields } from "../releases/initial-fields.js";
+import { MigrationObserver } from "../releases/made-up.js";
 import { renamedCollectionReason, renamedTypeReason, suspectCollectionsOf } from "../releases/release.js";
-import { hasCollectionMigration, migrateAndEncodeRow } from "../releases/row-migration.js";
+import { hasCollectionMigration, migrateRow } from "../releases/row-migration.js";
 import { migratedStateOf } from "../releases/state-migration.js";
-import { omittedFieldReason, VisibleStates } from "../releases/visible-states.js";
+import { omittedFieldReason, RenamedField, VisibleStates } from "../releases/visible-states.js";
 import { drumlineErrorMessageOf, thrownTextAndStack } from "../runtime/failure-recorder.js";
+import { dottedNameOf, isNested, lacksField, valueOfField } from "../state/formats/field-paths.js";
 import { NO_SHAPES } from "../state/formats/shapes.js";
 import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/formats/stored-object.js";
 import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/formats/task.js";
@@ -61,14 +62,11 @@ const KINDS = {
 } as const;
 
 const REMEDIES = {
-  unstable: "each read migrates anew, so make random values and times in a command",
+  unstable: "migrate makes up a value, so the first read stores the object, which a rollback then refuses",
   repeated: "it changes a value that it has converted: give migrate one step for each version, as in { 2: (old) => … }",
   drops: "it ignores the version that wrote the value: give migrate one step for each version, as in { 2: (old) => … }",
-  unfilled: "initial makes up its value, so queries fail to read it until a command has stored it: use a constant",
   unconverted: "several older versions wrote rows: give the collection a migrate, which is {} if all have one form",
 } as const;
-/** How long to wait between two runs of a `migrate`, so that `Date.now()` returns a different value. */
-const TICK_MS = 2;
 
 /** Converts a state or row from one version to another. */
 type Convert<Value> = (value: Value, from: number, to: number) => Value;
@@ -86,15 +84,13 @@ export class DataChecker {
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
   /**
-   * The stored version of the first outdated value that the checks have met. There is one entry for the states of each
-   * type, and one for the rows of each collection. A value is outdated if its version is lower than the module's
-   * version.
+   * For each collection without a `migrate`, the version of the first outdated row that the checks have met. A row is
+   * outdated if its version is lower than the module's version.
    */
   readonly #firstVersions = new Map<string, number>();
-  readonly #now: () => number;
+  readonly #observers = new Map<ObjectDefinition, MigrationObserver>();
 
-  constructor(definitions: ReadonlyMap<string, ObjectDefinition>, now: () => number) {
-    this.#now = now;
+  constructor(definitions: ReadonlyMap<string, ObjectDefinition>) {
     this.#definitions = definitions;
     this.#methods = new Map([...definitions].map(([type, definition]) => [type, methodsOf(definition)]));
   }
@@ -116,45 +112,35 @@ export class DataChecker {
     const newer = objectTooNewReason("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
     const migrates = stored.version !== definition.version && definition.migrate !== undefined;
-    if (migrates && this.#migrateState(place, stored, definition) === undefined) return undefined;
     const states = VisibleStates.of(definition, this.shapes);
+    if (migrates && this.#migrateState(place, stored, definition) === undefined) return undefined;
     return this.#try(place, "migrate", () => {
-      const state = states.show(stored, "command");
+      const state = states.show(stored);
       if (state !== stored.state) checkSize(stored.type, state);
-      if (this.shapes.number === 0) this.#checkUnrecorded(place, state, definition);
-      else this.#checkFields(place, stored.state, state, definition);
-      if (!states.hasMadeUpValue(state)) return state;
-      this.#warn(place, "unfilled");
-      return states.show(stored, "read");
+      if (Array.isArray(state)) return state;
+      this.#checkUnrecorded(place, state, definition);
+      if (state !== stored.state && !Array.isArray(stored.state))
+        this.#checkKept(place, stored.state, state, definition);
+      return state;
     });
   }
 
-  /** Reports a stored field whose value this release no longer finds. `state` is what the release sees of `old`. */
-  #checkFields(place: StoredItemRef, old: PlainObjectOrArray, state: PlainObjectOrArray, definition: ObjectDefinition) {
-    if (old === state || Array.isArray(old) || Array.isArray(state)) return;
-    const { names, defaults } = InitialFields.of(definition);
-    const omitted = names.find((name) => old[name] !== undefined && !Object.hasOwn(state, name));
-    // `#migrate` has already judged what a single function drops.
-    if (omitted !== undefined && migrationStepsOf(definition.migrate) !== undefined)
-      this.findings.add(place, { cause: "drops", error: omittedFieldReason(omitted) });
-    const { fields = [], baselines = [] } = this.shapes.types.get(place.type) ?? {};
-    const left = fields.find((name) => !names.includes(name) && isFilled(state[name]));
-    // A field that an earlier release has had comes back in a rollback.
-    const isNew = (name: string): boolean => ![{ fields }, ...baselines].some((one) => one.fields.includes(name));
-    const isDefault = (name: string): boolean =>
-      !Object.hasOwn(old, name) && isDeepStrictEqual(state[name], defaults[name]);
-    const added = left === undefined ? undefined : names.find((name) => isNew(name) && isDefault(name));
-    if (added === undefined) return;
-    const problem = `initial loses the stored field "${left}" and gains "${added}", which looks like a rename`;
-    const ways = `convert or delete "${left}" in a migrate step, or remove it from initial in a later release`;
-    this.findings.add(place, { cause: "moved", error: `${problem}: ${ways}` });
+  /** Reports a stored field that a step leaves out. `#migrate` has already judged what a single function drops. */
+  #checkKept(place: StoredItemRef, old: PlainObject, state: PlainObject, definition: ObjectDefinition): void {
+    if (this.shapes.number === 0 || migrationStepsOf(definition.migrate) === undefined) return;
+    const { names } = InitialFields.of(definition);
+    const omitted = names.find((name) => valueOfField(old, name) !== undefined && lacksField(state, name));
+    if (omitted !== undefined) this.findings.add(place, { cause: "drops", error: omittedFieldReason(omitted) });
   }
 
   /** Without a record of releases, a field that this release adds looks like one that a command has deleted. */
-  #checkUnrecorded(place: StoredItemRef, state: PlainObjectOrArray, definition: ObjectDefinition): void {
-    const field = InitialFields.of(definition).names.find((name) => !Object.hasOwn(state, name));
+  #checkUnrecorded(place: StoredItemRef, state: PlainObject, definition: ObjectDefinition): void {
+    if (this.shapes.types.get(place.type)?.fieldNames !== undefined) return;
+    const isUnrecorded = (name: string): boolean => this.shapes.number === 0 || isNested(name);
+    const field = InitialFields.of(definition).names.find((name) => isUnrecorded(name) && lacksField(state, name));
     if (field === undefined) return;
-    const problem = `it lacks the field "${field}", which is not filled in because the backup is from below feature level 11`;
+    const why = `the backup is from below feature level ${isNested(field) ? 12 : 11}`;
+    const problem = `it lacks the field "${dottedNameOf(field)}", which is not filled in because ${why}`;
     const error = `${problem}: if this release adds the field, finish the upgrade of Drumline first`;
     this.findings.add(place, { cause: "unfilled", isWarning: true, error });
   }
@@ -189,34 +175,29 @@ export class DataChecker {
   #migrateState(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition) {
     this.migrated.objects += 1;
     const baselines = this.shapes.types.get(stored.type)?.baselines ?? [];
-    return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
-      const state = migratedStateOf(
-        { ...stored, state: old, version: from },
-        { ...definition, version: to },
-        baselines,
-      );
-      checkSize(stored.type, state);
-      return state;
-    });
+    const convert: Convert<PlainObjectOrArray> = (old, from, to) =>
+      migratedStateOf({ ...stored, state: old, version: from }, { ...definition, version: to }, baselines);
+    const observer = this.#observers.getOrInsertComputed(definition, () => new MigrationObserver());
+    const first = () => observer.run(stored.version, () => convert(stored.state, stored.version, definition.version));
+    return this.#migrate(place, { old: stored.state, from: stored.version, to: definition.version }, first, convert);
   }
 
   /**
    * Migrates `old` from version `from` to version `to`, and reports it unless the migration has these properties:
-   * - A second run gives the same result.
+   * - The `first` run makes up no value.
    * - Migrating the result from `to` to `to + 1` leaves it unchanged. Otherwise the next release would convert the
    *   already converted value again.
    */
   #migrate<Value>(
     place: StoredItemRef,
-    old: Value,
-    [from, to]: [number, number],
+    { old, from, to }: { readonly old: Value; readonly from: number; readonly to: number },
+    first: () => { readonly value: Value; readonly isMadeUp: boolean },
     convert: Convert<Value>,
   ): Value | undefined {
-    const value = this.#try(place, from > to ? "newer" : "migrate", () => convert(old, from, to));
+    const { value, isMadeUp } = this.#try(place, from > to ? "newer" : "migrate", first) ?? {};
     if (value === undefined) return undefined;
-    if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs;);
     try {
-      if (!isDeepStrictEqual(convert(old, from, to), value)) this.#fail(place, "unstable");
+      if (isMadeUp) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
       // If the migration has dropped data, that may be intended. To find out, migrate `old` again as if it already had
       // version `to`. A correct `migrate` (one step per version, or one that checks `from`) then leaves `old` as it is.
@@ -227,16 +208,6 @@ export class DataChecker {
       // the stored data is checked against the next version.
     }
     return value;
-  }
-
-  /**
-   * Returns the entry of `#firstVersions` for this type's states or this collection's rows. If there is no entry yet,
-   * it records `version` and returns undefined.
-   */
-  #firstVersion({ type, name }: StoredItemRef, version: number): number | undefined {
-    const first = this.#firstVersions.get(`${type} ${name}`);
-    if (first === undefined) this.#firstVersions.set(`${type} ${name}`, version);
-    return first;
   }
 
   #fail(place: StoredItemRef, cause: keyof typeof REMEDIES): void {
@@ -261,16 +232,19 @@ export class DataChecker {
     const isOlder = from < definition.version;
     if (from === definition.version) return;
     if (isOlder && !hasCollectionMigration(definition, name)) {
-      const isMixed = (this.#firstVersion(place, from) ?? from) !== from;
+      const isMixed = this.#firstVersions.getOrInsert(`${type} ${name}`, from) !== from;
       if (isMixed && definition.migrate !== undefined) this.#warn(place, "unconverted");
       return;
     }
     if (isOlder) this.migrated.rows += 1;
-    this.#migrate(place, decodeValue(bytesOfRow(valueOfRow(row))), [from, definition.version], (old, of, version) =>
-      decodeValue(
-        migrateAndEncodeRow({ ...definition, version }, name, { key: item, value: copyValue(old), from: of }),
-      ),
-    );
+    const run = (bytes: Uint8Array, of: number, version: number) => {
+      const { value, isMadeUp } = migrateRow({ ...definition, version }, name, { key: item, bytes, from: of });
+      return { value: decodeValue(value), isMadeUp };
+    };
+    const [bytes, to] = [bytesOfRow(valueOfRow(row)), definition.version];
+    const convert: Convert<unknown> = (old, of, version) =>
+      run(encodeWith(old, "row", EXACT_ENCODING), of, version).value;
+    this.#migrate(place, { old: decodeValue(bytes), from, to }, () => run(bytes, from, to), convert);
   }
 
   task(task: Task): void {
@@ -332,7 +306,7 @@ export class DataChecker {
     try {
       return run();
     } catch (error) {
-      return void this.findings.add(place, problemOf(cause, error));
+      return void this.findings.add(place, problemOf(error instanceof RenamedField ? "moved" : cause, error));
     }
   }
 }

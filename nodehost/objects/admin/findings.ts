@@ -20,8 +20,9 @@ export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | 
  * - `moved`: `initial` has a new field in the place of a stored one, and no `migrate` converts it.
  * - `newer`: a newer version has stored the item.
  * - `hangs`: a function did not return.
- * - `unfilled`: a field of `initial` cannot be filled in for a query.
- * - `unstable`, `repeated`, `drops`, `unconverted`: mistakes that no host would detect (see data-checker.ts).
+ * - `unfilled`: the backup is too old to tell whether a field of `initial` is new.
+ * - `unstable`: `migrate` makes up a value, so reads will store the item.
+ * - `repeated`, `drops`, `unconverted`: mistakes that no host would detect (see data-checker.ts).
  */
 export type StoredItemProblemCause =
   | "missing"

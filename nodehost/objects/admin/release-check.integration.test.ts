@@ -227,8 +227,8 @@ test("mistakes that no host would notice are found, and their remedies end them"
     [{ migrate: {}, indexes: indexOf(1) }],
     [{ migrate: { 3: () => ({}) } }, "failure 1 object order. drops"],
     [{ migrate: { 3: () => ({ euros: undefined }) } }],
-    [{ migrate: { 3: () => ({ euros: Date.now() }) } }, "failure 1 object order. unstable"],
-    [{ collections: { lines: collection({ migrate: { 3: Math.random } }) } }, "failure 2 row order.lines unstable"],
+    [{ migrate: { 3: () => ({ euros: Date.now() }) } }, "warning 1 object order. unstable"],
+    [{ collections: { lines: collection({ migrate: { 3: Math.random } }) } }, "warning 2 row order.lines unstable"],
     [{ indexes: indexOf(1) }],
     [{ collections: { lines: collection() } }, "warning 1 row order.lines unconverted"],
   ] as const)
@@ -259,12 +259,9 @@ test("the check predicts what a shard does with added fields and with renames", 
   const renamedRows = { collections: { items: collection(), notes: collection() } };
   for (const [change, ...expected] of [
     [{ initial: () => ({ euros: 0, fee: 1 }), indexes }],
-    [{ initial: () => ({ euros: 0, fee: Math.random() }) }, "warning 1 object order. unfilled"],
-    [
-      { initial: () => ({ euros: 0, fee: Math.random() }), indexes },
-      "failure 1 object order.fee index",
-      "warning 1 object order. unfilled",
-    ],
+    [{ initial: () => ({ euros: 0, fee: Math.random() }), indexes }],
+    [{ initial: () => ({ cents: 0 }) }, "failure 1 object order. moved"],
+    [{ initial: () => ({ cents: 0 }), dropped: { fields: ["euros"] } }],
     [{ name: "purchase" }, "failure 1 object order. renamed"],
     [{ name: "purchase", dropped: { types: ["order"] } }],
     [renamedRows, "failure 1 row order.lines renamed"],
@@ -274,9 +271,12 @@ test("the check predicts what a shard does with added fields and with renames", 
     assert.deepEqual(summary(await rehearse(chunks, [{ ...Order, ...change } as ObjectDefinition, Till])), expected);
 
   const old = shardsOf();
-  old.level = 10;
+  old.level = 11;
+  old.definitions = [{ ...Order, initial: () => ({ euros: 0, limits: {} }) }];
   await old.call("a", "book", [5]);
-  const report = await rehearse(await old.snapshot(), [{ ...Order, initial: () => ({ euros: 0, fee: 1 }) }]);
+  const report = await rehearse(await old.snapshot(), [
+    { ...Order, initial: () => ({ euros: 0, limits: { fee: 1 } }) },
+  ]);
   assert.deepEqual(summary(report), ["warning 1 object order. unfilled"]);
 });
 

@@ -104,7 +104,7 @@ export class ReleaseCheck {
   #hangs = false;
 
   constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: ReleaseCheckOptions) {
-    this.#checks = new DataChecker(definitions, options.now);
+    this.#checks = new DataChecker(definitions);
     this.#options = options;
   }
 

@@ -17,9 +17,11 @@ import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
+import type { MadeUpStore } from "../commands/made-up-store.js";
 import { handleInheritedAttempts } from "../effects/inherited-attempts.js";
 import { readChangeFeedPage, setChangeLogSize } from "../feed/feed.js";
 import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../guards/gate.js";
+import type { FeedComparer } from "../maintenance/feed-comparer.js";
 import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../maintenance/shard-clock.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { withoutIndexVersions } from "../releases/declarations.js";
@@ -54,8 +56,10 @@ import { repairTasks } from "./task-repair.js";
 export interface ShardOperationDeps {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
-  readonly election: { readonly isRunner: boolean };
+  readonly election: { readonly isRunner: boolean; readonly code: number };
   readonly application: AppInvoker;
+  readonly madeUp: MadeUpStore;
+  readonly feedComparer: FeedComparer;
   delays(): Iterable<Delay>;
   readonly expiry: Pick<ExpiryWaits, "serve">;
   /** The read operations. They run application code, such as `authorize`, in the same way as an object call. */

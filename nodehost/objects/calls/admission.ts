@@ -14,7 +14,6 @@ import { checkObjectNotTooNew, objectTooNewReason } from "../guards/gate.js";
 import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { initialStateOf } from "../releases/initial-fields.js";
 import { renamedTypeReason } from "../releases/release.js";
-import { visibleStateOf } from "../releases/visible-states.js";
 import type { MethodCounters } from "../runtime/method-counters.js";
 import { AnswerKind } from "../state/formats/outcome.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
@@ -106,7 +105,9 @@ export class CallAdmission {
   ): void {
     const definition = this.definition(type);
     checkObjectNotTooNew("query", stored, definition);
-    const state = lazyAuthorizeContext(() => visibleStateOf(stored, definition, this.#replica.machine.shapes));
+    const state = lazyAuthorizeContext(() =>
+      this.#application.unstored.stateOf(stored, definition, this.#replica.machine.shapes),
+    );
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
@@ -151,7 +152,7 @@ export class CallAdmission {
     // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
     // executor settles the call without calling `authorize`.
     if (this.wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
-    this.demand(call, method, () => visibleStateOf(stored, method.definition, machine.shapes));
+    this.demand(call, method, () => this.#application.unstored.stateOf(stored, method.definition, machine.shapes));
   }
 
   /** Throws unless `authorize` allows the call on this state. */

@@ -39,6 +39,7 @@ import type { BatchArrival, CommandExecutor, MethodCall } from "../commands/comm
 import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../guards/gate.js";
 import { jobDeadlineOf, type ReplicaPort } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
+import { UnstoredValuesError } from "../releases/unstored-values.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { AdmittedCall, CallAdmission } from "./admission.js";
 import { type CallBatchHandler, CallBatchJob } from "./batch-job.js";
@@ -111,7 +112,7 @@ class SingleCall implements Batch {
 
   async lookUp<Query extends BatchCallRef>(
     queries: Iterable<Query>,
-    find: (query: Query) => ObjectAnswer,
+    find: (query: Query) => ObjectAnswer | undefined,
   ): Promise<void> {
     const { lookUp = lookUpNow } = this.#options;
     for (const query of queries) {
@@ -119,7 +120,7 @@ class SingleCall implements Batch {
       const answered = lookUp(() => {
         hasRun = true;
         return find(query);
-      }).then(this.#resolve, this.#reject);
+      }).then((answer) => answer && this.#resolve(answer), this.#reject);
       if (!hasRun) await answered;
     }
   }
@@ -364,7 +365,14 @@ export class ObjectCallDispatcher {
 
   #answerInTurn(queries: readonly AdmittedCall[], batch: Batch, options: CallOptions, arrivedMs: number): void {
     const { reads, slices } = this.#deps;
-    const answer = (query: AdmittedCall): ObjectAnswer => reads.answer(query, arrivedMs);
+    const answer = (query: AdmittedCall): ObjectAnswer | undefined => {
+      try {
+        return reads.answer(query, arrivedMs);
+      } catch (error) {
+        if (!(error instanceof UnstoredValuesError)) throw error;
+        return void this.#answerWhenStored(query, error, batch, { options, arrivedMs });
+      }
+    };
     const limit = jobDeadlineOf(options, arrivedMs);
     const work: CallBatchHandler<AdmittedCall> = {
       run: (some) => batch.lookUp(some, answer),
@@ -378,6 +386,20 @@ export class ObjectCallDispatcher {
       if (ofHot.length > 0) hot.queue.add(new CallBatchJob(ofHot, limit, slices.now, work));
     }
     if (quiet.length > 0) reads.queue.add(new CallBatchJob(quiet, limit, slices.now, work));
+  }
+
+  /** Stores the made-up values that a query has met, and then runs the query again. */
+  #answerWhenStored(
+    query: AdmittedCall,
+    { values }: UnstoredValuesError,
+    batch: Batch,
+    { options, arrivedMs }: { readonly options: CallOptions; readonly arrivedMs: number },
+  ): void {
+    const timeoutMs = Math.max(1, Math.ceil(jobDeadlineOf(options, arrivedMs).deadlineMs - this.#replica.env.now()));
+    this.#deps.operated.madeUp.store(values, { ...options, timeoutMs }).then(
+      () => this.#answerInTurn([query], batch, options, arrivedMs),
+      (error: unknown) => batch.fail(query.position, error),
+    );
   }
 
   /**

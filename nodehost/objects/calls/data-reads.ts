@@ -17,13 +17,11 @@ import type {
 import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey, successorKey } from "../../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
-import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
 import { checkObjectNotTooNew } from "../guards/gate.js";
 import type { IndexComparer } from "../maintenance/index-comparer.js";
-import { indexCodeOf, isIndexDefinedByAnyReplica } from "../releases/declarations.js";
+import { isIndexDefinedByAnyReplica } from "../releases/declarations.js";
 import { hasCollectionMigration } from "../releases/row-migration.js";
 import {
   bytesOfRow,
@@ -101,7 +99,7 @@ function rowReader(
     const from = versionOfRow(row, fallbackTypeVersionOf(stored));
     if (from > definition.version) checkObjectNotTooNew("follow", stored, definition);
     if (from === definition.version || !hasCollectionMigration(definition, followed.collection)) return bytes;
-    return application.migratedRow(definition, followed, { key, value: decodeValue(bytes), from });
+    return application.migratedRow(definition, followed, { key, bytes, from });
   };
 }
 
@@ -282,11 +280,11 @@ function checkIndexValues(
 ): void {
   const { name: type, version } = definition;
   const set = machine.data.indexSets.all.get(type);
-  if (set === undefined || !shardSupports(machine.level, "indexScans")) return;
+  if (set === undefined) return;
   const differs = comparer.differing(definition).includes(index.name);
   const isScanning = index.next !== undefined;
-  if (differs && !(isScanning && set.code === indexCodeOf(definition))) {
-    // The client then asks the other replicas. During a rolling release, those with the runner's code answer.
+  if (differs && !(isScanning && set.code === comparer.code)) {
+    // The client then asks the other replicas. The runner answers, and so do those that agree with its values.
     throw new OpError("DL_ERR_SHARD_NOT_READY", `${type}.${index.name} has the values of other code than this host's`);
   }
   const awaitsVersion =

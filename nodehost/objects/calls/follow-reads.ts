@@ -29,7 +29,6 @@ import {
   renamedTypeReason,
   suspectCollectionsOf,
 } from "../releases/release.js";
-import { visibleStateOf } from "../releases/visible-states.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./authorizer.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
@@ -122,7 +121,7 @@ export class FollowReads {
     const { type, key }: FollowedCollection = this.#request;
     const stored = machine.find(type, key);
     checkObjectNotTooNew("follow", stored, definition);
-    const context = lazyAuthorizeContext(() => visibleStateOf(stored, definition, machine.shapes));
+    const context = lazyAuthorizeContext(() => this.#application.unstored.stateOf(stored, definition, machine.shapes));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }

@@ -3,7 +3,8 @@
  * serves them.
  *
  * Invariant: an answer is computed in one synchronous step, after a linearizable read barrier (`readPoint`), and only
- * if the gate (guards/gate.ts) allows it at that moment.
+ * if the gate (guards/gate.ts) allows it at that moment. That step is guarded against made-up values
+ * (releases/unstored-values.ts).
  */
 
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
@@ -27,6 +28,7 @@ import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "..
 import type { CallOptions } from "../../api/options/call-options.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
 import { objectRemovedError } from "../commands/command-executor.js";
+import type { MadeUpStore } from "../commands/made-up-store.js";
 import { RowsDraft } from "../drafts/rows-draft.js";
 import { watchChangeLogEnd } from "../feed/feed.js";
 import {
@@ -39,8 +41,8 @@ import {
   frozenOrRetiredShardError,
 } from "../guards/gate.js";
 import type { IndexComparer } from "../maintenance/index-comparer.js";
-import { jobDeadlineOf, type ReplicaPort, shardTime } from "../ports/replica-port.js";
-import { visibleStateOf } from "../releases/visible-states.js";
+import { INTERNAL_REQUEST_OPTIONS, jobDeadlineOf, type ReplicaPort, shardTime } from "../ports/replica-port.js";
+import { UnstoredValuesError } from "../releases/unstored-values.js";
 import type { MethodCounters } from "../runtime/method-counters.js";
 import type { ObjectName } from "../state/expiry.js";
 import { AnswerKind, callResultOfAnswer } from "../state/formats/outcome.js";
@@ -68,6 +70,7 @@ export interface ObjectReadsDeps {
   readonly expiry: ExpiryWaits;
   readonly splitCalls: SplitCalls;
   readonly indexes: IndexComparer;
+  readonly madeUp: MadeUpStore;
 }
 
 /** Serves the reads of one replica's objects: queries, watches, `keys`, `find`, `exists` and `follow`. */
@@ -100,11 +103,11 @@ export class ObjectReads {
       this.#checkReadable(work);
       const { machine } = this.#replica;
       const { damagedReads } = machine;
-      const answer = read(machine);
+      const answer = this.#deps.application.unstored.guard(() => read(machine));
       machine.throwIfDamaged(damagedReads);
       return answer;
     };
-    return this.queue.call(find, limit, options.lookUp);
+    return this.#deps.madeUp.reading(() => this.queue.call(find, limit, options.lookUp), options);
   }
 
   /** Counts a read that is not a query, or throws if the shard's limits forbid it. */
@@ -120,10 +123,10 @@ export class ObjectReads {
     return () => env.now() >= endMs;
   }
 
-  /** Runs a query that has passed its linearizable read barrier. */
+  /** Runs a query that has passed its linearizable read barrier. Throws UnstoredValuesError. */
   answer(query: AdmittedCall, arrivedMs: number): ObjectAnswer {
     this.#checkReadable("query");
-    return this.#query("query", query, arrivedMs);
+    return this.#deps.application.unstored.guard(() => this.#query("query", query, arrivedMs));
   }
 
   #checkReadable(work: ActivityKind): void {
@@ -143,7 +146,8 @@ export class ObjectReads {
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation)
       throw objectRemovedError(call);
     let made: PlainObjectOrArray | undefined;
-    const state = (): PlainObjectOrArray => (made ??= visibleStateOf(stored, method.definition, machine.shapes));
+    const state = (): PlainObjectOrArray =>
+      (made ??= application.unstored.stateOf(stored, method.definition, machine.shapes));
     const subject = {
       machine,
       now: shardTime(this.#replica),
@@ -309,7 +313,38 @@ export class ObjectReads {
     };
   }
 
+  /** A watch that meets a made-up value ends. This stores the value and opens the watch again, unseen by the reader. */
   #watch(
+    object: ObjectName,
+    options: ObjectWatchOptions,
+    answer: (machine: BaseObjectMachine) => ObjectAnswer,
+  ): Values {
+    const { application, madeUp } = this.#deps;
+    const open = () =>
+      this.#watchObject(object, options, (machine) => application.unstored.guard(() => answer(machine)));
+    return {
+      [Symbol.asyncIterator]: () => {
+        let values = open()[Symbol.asyncIterator]();
+        let hasLeft = false;
+        const next = (): ReturnType<typeof values.next> => values.next().catch(reopen);
+        const reopen = async (error: unknown) => {
+          if (!(error instanceof UnstoredValuesError)) throw error;
+          await madeUp.store(error.values, INTERNAL_REQUEST_OPTIONS);
+          if (!hasLeft) values = open()[Symbol.asyncIterator]();
+          return await next();
+        };
+        return {
+          next,
+          async return() {
+            hasLeft = true;
+            return (await values.return?.()) ?? { done: true, value: undefined };
+          },
+        };
+      },
+    };
+  }
+
+  #watchObject(
     { type, key }: ObjectName,
     options: ObjectWatchOptions,
     answer: (machine: BaseObjectMachine) => ObjectAnswer,

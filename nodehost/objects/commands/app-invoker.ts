@@ -14,7 +14,7 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
 import type { FollowedCollection } from "../../../shared/objects/follow.js";
-import { encodeIndexValue } from "../../../shared/objects/order.js";
+import { decodeRowKey, encodeIndexValue } from "../../../shared/objects/order.js";
 import { WrongArguments } from "../../../shared/objects/schemas.js";
 import { type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
@@ -31,8 +31,9 @@ import {
   renamedTypeReason,
   suspectCollectionsOf,
 } from "../releases/release.js";
-import { migrateAndEncodeRow, type RowToMigrate } from "../releases/row-migration.js";
-import { VisibleStates, visibleStateOf } from "../releases/visible-states.js";
+import { migrateRow, type RowToMigrate } from "../releases/row-migration.js";
+import { UnstoredValues } from "../releases/unstored-values.js";
+import { VisibleStates } from "../releases/visible-states.js";
 import {
   drumlineErrorMessageOf,
   ERROR_CHARS_MAX,
@@ -112,6 +113,7 @@ export class AppInvoker {
   readonly random: Env["random"];
   readonly warnings: MethodWarnings;
   readonly slowCalls: SlowCallLogger;
+  readonly unstored = new UnstoredValues();
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
   readonly #writer = new ValueWriter(ENCODER_BYTES_MAX);
@@ -211,7 +213,7 @@ export class AppInvoker {
       result.rowBytes = rows?.bytes ?? 0;
       if (indexes !== undefined && mustStoreState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
-        result.indexed = this.#indexedOf(method.definition, next);
+        result.indexed = this.#indexedOf(method, key, next);
       }
       return result;
     } catch (error) {
@@ -222,11 +224,13 @@ export class AppInvoker {
       const answer = this.failed(error, what, key, options);
       if (answer.kind !== AnswerKind.Refused || state === undefined) return unchangedRunResult(answer);
       try {
-        if (!hasMadeUpValue(method, subject, state) && subject.isMigrationUnrepeatable?.() !== true)
-          return unchangedRunResult(answer);
-        // A refusal may reveal the made-up value, so the state is stored as the command has found it.
-        const indexed = indexes && this.#indexedOf(method.definition, state);
-        return { ...unchangedRunResult(answer), changes: NO_CHANGES, indexed };
+        const { madeUpRows = [], rows } = running ?? {};
+        if (!hasMadeUpValue(method, subject, state) && madeUpRows.length === 0) return unchangedRunResult(answer);
+        // A refusal may reveal a made-up value, so the state and those rows are stored as the command has found them.
+        rows?.rollBack();
+        for (const row of madeUpRows) rows?.set(...row);
+        const indexed = indexes && this.#indexedOf(method, key, state);
+        return { ...unchangedRunResult(answer), changes: NO_CHANGES, rowBytes: rows?.bytes ?? 0, indexed };
       } catch (cause) {
         return unchangedRunResult(this.failed(cause, what, key, options));
       }
@@ -246,7 +250,7 @@ export class AppInvoker {
     const { what, kind } = method;
     const context = createMethodContext(
       running,
-      rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, fetched),
+      rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, fetched, this.unstored),
     );
     const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
     const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
@@ -323,7 +327,7 @@ export class AppInvoker {
     const what = `${definition.name}.migrate`;
     this.#options.watchdog?.begin(what);
     try {
-      return visibleStateOf(stored, definition, shapes, "feed");
+      return this.unstored.stateOf(stored, definition, shapes);
     } catch (error) {
       const { code } = this.failed(error, what, stored.key, { logs: this.#logsCalls });
       throw new OpError("DL_ERR_COMMAND_FAILED", `${definition.name} ${JSON.stringify(stored.key)}: ${code}`);
@@ -340,7 +344,10 @@ export class AppInvoker {
     const what = `${definition.name}.${collection}.migrate`;
     this.#options.watchdog?.begin(what);
     try {
-      return migrateAndEncodeRow(definition, collection, row);
+      const { value, isMadeUp } = migrateRow(definition, collection, row);
+      if (isMadeUp)
+        this.unstored.add({ type: definition.name, key, row: { collection, key: row.key, bytes: value.length } });
+      return value;
     } catch (error) {
       throw new OpError("DL_ERR_COMMAND_FAILED", this.failed(error, what, key, { logs: this.#logsCalls }).code);
     } finally {
@@ -348,14 +355,18 @@ export class AppInvoker {
     }
   }
 
-  #indexedOf(definition: ObjectDefinition, state: PlainObjectOrArray): ObjectIndexValues {
+  #indexedOf({ definition, isStore }: Method, key: string, state: PlainObjectOrArray): ObjectIndexValues {
     let known = this.#declarations.get(definition);
     if (known === undefined) {
       known = indexDeclarationOf(definition);
       this.#declarations.set(definition, known);
     }
     const { version, names, versions } = known;
-    return { version, names, versions, values: names.map((name) => indexValueOf(definition, name, state)) };
+    // A read must not fail because an index function throws. As after a scan, only `find` fails then.
+    const values = isStore
+      ? this.indexValues(definition, { key, state: () => state, reports: true }, names)
+      : names.map((name) => indexValueOf(definition, name, state));
+    return { version, names, versions, values };
   }
 
   /** Converts a value that the application has thrown into an answer. An exception is logged unless `logs` is false. */
@@ -469,10 +480,15 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
 }
 
 function hasMadeUpValue({ kind, definition }: Method, { machine }: MethodTarget, state: PlainObjectOrArray): boolean {
-  return kind !== "query" && VisibleStates.of(definition, machine.shapes).hasMadeUpValue(state);
+  return kind !== "query" && VisibleStates.of(definition, machine.shapes).isMadeUp(state);
 }
 
-function collectionsIn(running: MethodRun, rows: RowsDraft, fetched: FetchedRows | undefined): object {
+function collectionsIn(
+  running: MethodRun,
+  rows: RowsDraft,
+  fetched: FetchedRows | undefined,
+  unstored: UnstoredValues,
+): object {
   const { method, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -480,7 +496,13 @@ function collectionsIn(running: MethodRun, rows: RowsDraft, fetched: FetchedRows
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
   };
-  const collections = openCollectionsForRun(method.definition, { method, result, rows, fetched, draft, check });
+  const onMadeUpRow = (collection: string, key: string, value: string): void => {
+    const row = { collection, key: decodeRowKey(key), bytes: value.length };
+    if (method.kind === "query") unstored.add({ type: method.type, key: running.invocation.key, row });
+    else running.madeUpRows = pushOrCreate(running.madeUpRows ?? EMPTY_LIST, [collection, key, value]);
+  };
+  const owner = { method, result, rows, fetched, draft, check, onMadeUpRow };
+  const collections = openCollectionsForRun(method.definition, owner);
   const { machine } = running.subject;
   const suspects = suspectCollectionsOf(method.definition, machine.shapes);
   if (suspects.length === 0) return collections;

@@ -11,8 +11,7 @@ import { decodeRowKey, encodeRowKey } from "../../../shared/objects/order.js";
 import { decodeValue, type ValueEncoding, ValueWriter } from "../../../shared/objects/value.js";
 import { Mistake } from "../drafts/draft-node.js";
 import type { RowsDraft } from "../drafts/rows-draft.js";
-import { isRepeatable } from "../releases/repeatable.js";
-import { hasCollectionMigration, migrateAndEncodeRow } from "../releases/row-migration.js";
+import { hasCollectionMigration, migrateRow } from "../releases/row-migration.js";
 import { bytesOfRow, latin1Of } from "../state/formats/stored-object.js";
 import type { FetchedRows } from "./fetched-rows.js";
 import { listRangeOf } from "./list-range.js";
@@ -31,6 +30,8 @@ export interface CollectionRunContext {
    * collection.
    */
   check(what: string, writes: boolean): void;
+  /** Called when `migrate` has made up a value of a row. `key` is encoded. */
+  onMadeUpRow(collection: string, key: string, row: string): void;
 }
 
 /** Creates the collection objects that one run of a command or query receives, by name. */
@@ -122,18 +123,21 @@ class OpenCollection implements Collection {
     const { method, result, rows } = this.#owner;
     const { definition } = method;
     const encoded = bytesOfRow(row);
-    const value = decodeValue(encoded);
     const from = hasCollectionMigration(definition, this.#name) ? rows.versionOf(this.#name, key) : undefined;
-    if (from === undefined || from === definition.version) return this.#handOut(key, encoded, value);
-    const migrate = (old: unknown) =>
-      migrateAndEncodeRow(definition, this.#name, { key: decodeRowKey(key), value: old, from });
-    const bytes = migrate(value);
+    if (from === undefined || from === definition.version) return this.#handOut(key, encoded, decodeValue(encoded));
+    const { value: bytes, isMadeUp } = migrateRow(definition, this.#name, {
+      key: decodeRowKey(key),
+      bytes: encoded,
+      from,
+    });
     const migrated = decodeValue(bytes);
-    if (method.kind === "query" || result.removed) return migrated;
-    // The command may pass on an id or a time that `migrate` has made, so the next call must find the same row.
-    const stored = decodeValue(bytesOfRow(row));
-    if (!isRepeatable(migrated, () => decodeValue(migrate(stored)), stored))
-      this.#put(key, this.#encoded(migrated, `${this.#name}.migrate`));
+    if (result.removed) return migrated;
+    // The run may pass on an id or a time that `migrate` has made, so the next call must find the same row.
+    if (isMadeUp) {
+      const stored = this.#encoded(migrated, `${this.#name}.migrate`);
+      this.#owner.onMadeUpRow(this.#name, key, stored);
+      if (method.kind !== "query") this.#put(key, stored);
+    }
     return this.#handOut(key, bytes, migrated);
   }
 

@@ -62,7 +62,7 @@ import {
 } from "../state/stores/stored-answers.js";
 import { objectIdOf, type Task, taskSizeBytes } from "../state/stores/task-store.js";
 import { type BackpressureCheck, MessageSenderKind } from "../tasks/backpressure.js";
-import type { AppInvoker } from "./app-invoker.js";
+import { type AppInvoker, mustStoreState } from "./app-invoker.js";
 import type { Method, MethodTarget } from "./method.js";
 import { isFailedAnswer, OutcomeBuilder, runTask, type TaskRunDeps } from "./outcome-builder.js";
 import { proposeAcrossTerms } from "./slow-outcomes.js";
@@ -86,6 +86,9 @@ const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
  * because this replica's state is stale.
  */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
+
+/** The id of all calls of the built-in command that stores made-up values. No answer is stored under it. */
+const STORE_ID: CallId = { client: "", number: 1, latestMs: Number.MAX_SAFE_INTEGER, confirmed: 0 };
 
 /** A call of a command or query, from a client or from an effect. */
 export type MethodCall = ObjectCall &
@@ -267,6 +270,20 @@ export class CommandExecutor {
     if (this.#openCount === 0) this.#wait.reset(arrival.arrivedMs);
     else if (this.#wait.isBacklogged) this.#checkWait(queue, command, arrival);
     this.#enqueue(queue, command, arrival, position);
+  }
+
+  /** Runs the built-in command `Methods.store` on an object. Rejects with an OpError. */
+  store(object: Pick<MethodCall, "type" | "key" | "args">, options: CallOptions): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const definition = this.#replica.machine.definitions.get(object.type);
+      if (definition === undefined) return resolve();
+      if (this.#isClosed) throw new OpError("DL_ERR_SHARD_CLOSED");
+      const method = this.#application.methods(definition).store;
+      const arrival = this.arrival({ answer: () => resolve(), fail: (_, error) => reject(error) }, options);
+      const call = { ...object, shardId: this.#replica.shardId, name: method.name };
+      const binding = answerBindingOf(call, STORE_ID, arrival.timeMs);
+      this.#enqueue(this.#queueOf(call), { call, id: STORE_ID, method, binding }, arrival, 0);
+    });
   }
 
   /**
@@ -519,7 +536,9 @@ export class CommandExecutor {
     }
     queue.waiting = taken === queue.waiting.length ? EMPTY_LIST : queue.waiting.slice(taken);
     const { bytes, startedBytes } = batch;
-    return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
+    return calls.length === 0
+      ? undefined
+      : { queue, outcome: batch.outcome(this.#election.code), calls, bytes, startedBytes };
   }
 
   /** Rejects a command if it is too late: run now, the command would be applied only after its caller had given up. */
@@ -558,7 +577,7 @@ export class CommandExecutor {
   #hasExpiredFor(work: Command | Task, { stored, now }: OutcomeBuilder): boolean {
     const { expiry } = this.#deps;
     return "call" in work
-      ? expiry.blocks("command", stored, now, work.call.origin)
+      ? !work.method.isStore && expiry.blocks("command", stored, now, work.call.origin)
       : expiry.blocks(activityOfTask(work), stored, now);
   }
 
@@ -584,6 +603,8 @@ export class CommandExecutor {
     // Use the current definition. The commands of a batch share one state, so they must not run two versions of the
     // code.
     const definition = machine.definitions.get(command.method.type);
+    // The read that is waiting for `store` runs again, and asks again if it must.
+    if (command.method.isStore && (stored === undefined || definition !== command.method.definition)) return DONE;
     if (definition !== command.method.definition) {
       const method = definition && this.#deps.application.methods(definition).named.get(command.method.name);
       if (method?.kind !== "command") return invalidArgument(`${command.method.what} is no longer a command`);
@@ -609,11 +630,12 @@ export class CommandExecutor {
     return !batch.machine.tasks.all.has(task.id) || batch.cancels(task);
   }
 
-  #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
+  #shortage({ call, id, method, binding }: Command, now: number): OpError | undefined {
     const { machine, budgets, capacity } = this.#replica;
     // If the host accepts no writes, refuse the command without running it. Otherwise each of its retries would run in
     // vain, and take CPU time from the snapshot that has to free space in the log.
     if (this.#accepts === "nothing") return capacity.refuse();
+    if (method.isStore) return undefined;
     const { answers } = machine;
     const shortage = answers.shortage(call, id, binding, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
@@ -633,12 +655,14 @@ export class CommandExecutor {
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
     const result = this.#application.run(method, call, batch, this.#sendBlockReason);
+    if (method.isStore && !mustStoreState(result) && !isFailedAnswer(result.answer) && batch.bytes === 0)
+      return void this.#settle(pending, DONE);
     if (this.#accepts === "deletions" && conditionBlocks("full", "command") && !batch.onlyDeletes(result))
       return void this.#settle(pending, this.#replica.capacity.refuse());
     const answer = batch.keep(result);
     // Do not store this answer, so that the caller can correct the arguments and retry with the same idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
-    batch.addCall({ id, answer, binding });
+    if (!method.isStore) batch.addCall({ id, answer, binding });
     return answer;
   }
 
@@ -715,6 +739,7 @@ export class CommandExecutor {
     this.#settle(pending, "call" in work ? callResultOfAnswer(answer, index) : DONE);
     if ("call" in work && work.call.origin !== undefined) this.#deps.expiry.onChanged(work.call);
     const tookMs = nowMs - pending.arrival.arrivedMs;
+    if ("call" in work && work.method.isStore && answer.kind === AnswerKind.Returned) return;
     if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
     // For a task, count wrong arguments as an ordinary failure, because no caller can correct the arguments of a
     // message.

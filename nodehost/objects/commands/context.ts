@@ -42,6 +42,8 @@ export const ENCODER_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
 /** The state of one run of a method. */
 export interface MethodRun {
+  /** The rows that a command has stored because `migrate` has made up a value, as collection, key and value. */
+  madeUpRows?: readonly (readonly [string, string, string])[];
   readonly method: Method;
   readonly invocation: MethodTrigger;
   readonly subject: MethodTarget;
@@ -139,13 +141,13 @@ export function encodeFinalStateChanges(
  * True if a command that has changed nothing must still store the state, because that state comes from `initial` or
  * `migrate`, and may be different the next time:
  * - The command has assigned the value that the state already had. A release may change that default.
- * - The command has passed something on, and the state holds a new id or the current time.
+ * - The command has passed something on, and the state of a new object holds an id or the current time.
  */
-function reliesOnUnstoredState({ subject, draft, result }: MethodRun): boolean {
+function reliesOnUnstoredState({ method, subject, draft, result }: MethodRun): boolean {
   if (subject.isStateUnstored?.() !== true) return false;
   if (draft.hasWrites) return true;
   const passesOn = result.sent !== undefined || Buffer.compare(result.answer.value, NO_ANSWER) !== 0;
-  return passesOn && subject.isStateRepeatable?.() === false;
+  return passesOn && subject.isInitialMadeUp?.(method.definition) === true;
 }
 
 function remove(running: MethodRun): void {

@@ -2,9 +2,11 @@
  * Describes methods, their arguments, and the result of a run. A method is a function that belongs to an object
  * definition and runs on an object.
  */
+import type { Collection } from "../../../shared/objects/collection.js";
 import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { EffectError, Reply } from "../../../shared/objects/definition.js";
 import type { EffectCallMessage } from "../../../shared/objects/message.js";
+import type { RowKey } from "../../../shared/objects/order.js";
 import { type ArgumentSchema, checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
 import { decodeValue, isPlain, type PlainObjectOrArray } from "../../../shared/objects/value.js";
 import type { RowsDraft } from "../drafts/rows-draft.js";
@@ -41,6 +43,8 @@ export interface Method {
   readonly ofState: string;
   readonly run: (...args: never[]) => unknown;
   readonly kind: "command" | "query" | "alarm" | "result";
+  /** True for the built-in command `Methods.store`. */
+  readonly isStore: boolean;
   /** If true, only the application's own messages, timers and effects may run the method. */
   readonly isInternal: boolean;
   readonly schemas: readonly ArgumentSchema[] | undefined;
@@ -71,10 +75,8 @@ export interface MethodTarget {
   state(definition: ObjectDefinition): PlainObjectOrArray;
   /** True if the result of `state` comes from `initial` or `migrate`, and no command has stored it yet. */
   isStateUnstored?(): boolean;
-  /** True if `initial` or `migrate` would return the same state again (repeatable.ts). May throw, like `state`. */
-  isStateRepeatable?(): boolean;
-  /** True if the object exists, and its state is neither stored nor repeatable. May throw, like `state`. */
-  isMigrationUnrepeatable?(): boolean;
+  /** True if the object does not exist, and `initial` makes up a part of its state. */
+  isInitialMadeUp?(definition: ObjectDefinition): boolean;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
   rows(): RowsDraft;
   /**
@@ -119,6 +121,8 @@ export interface Methods {
    * these handlers.
    */
   readonly results: ReadonlyMap<string, Method>;
+  /** The command that stores made-up values (made-up-store.ts). Its arguments name rows, as [collection, key]. */
+  readonly store: Method;
 }
 
 export function methodsOf(definition: ObjectDefinition): Methods {
@@ -126,14 +130,15 @@ export function methodsOf(definition: ObjectDefinition): Methods {
   const initialLoss = findInitialLoss(definition);
   const named = new Map<string, Method>();
   const results = new Map<string, Method>();
-  const add = (kind: Method["kind"], name: string, run: Method["run"] | undefined): void => {
-    if (run === undefined) return;
+  const methodOf = (kind: Method["kind"], name: string, run: Method["run"]): Method => {
     const schemas = kind !== "result" && Object.hasOwn(args, name) ? args[name] : undefined;
-    const isInternal = internal.includes(name);
+    const [isInternal, isStore] = [internal.includes(name), run === readRows];
     const what = `${type}.${name || kind}`;
     const [ofAnswer, ofState] = [`the answer of ${what}`, `after ${what}, state`];
-    const method = { definition, type, name, what, ofAnswer, ofState, run, kind, isInternal, schemas, initialLoss };
-    (kind === "result" ? results : named).set(name, method);
+    return { definition, type, name, what, ofAnswer, ofState, run, kind, isInternal, isStore, schemas, initialLoss };
+  };
+  const add = (kind: Method["kind"], name: string, run: Method["run"] | undefined): void => {
+    if (run !== undefined) (kind === "result" ? results : named).set(name, methodOf(kind, name, run));
   };
   for (const [name, run] of Object.entries(commands)) add("command", name, run);
   for (const [name, run] of Object.entries(queries)) add("query", name, run);
@@ -142,7 +147,11 @@ export function methodsOf(definition: ObjectDefinition): Methods {
     add("result", `${name}.done`, done);
     add("result", `${name}.failed`, failed);
   }
-  return { named, results };
+  return { named, results, store: { ...methodOf("command", "migrate", readRows), schemas: undefined } };
+}
+
+function readRows({ collections }: { collections: Record<string, Collection> }, ...rows: [string, RowKey][]): void {
+  for (const [name, key] of rows) collections[name]?.get(key);
 }
 
 /** The names of the commands and queries that callers may use. */

@@ -12,8 +12,7 @@ import type { CrashGuard } from "../guards/crash-guard.js";
 import { activityOfTask, conditionBlocks, taskTooNewReason } from "../guards/gate.js";
 import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf } from "../guards/heap-budgets.js";
 import type { ShardMemoryBudgets } from "../ports/replica-port.js";
-import { withIndexCode } from "../releases/declarations.js";
-import { isRepeatable } from "../releases/repeatable.js";
+import { InitialFields } from "../releases/initial-fields.js";
 import { VisibleStates } from "../releases/visible-states.js";
 import { dueExpiryOf } from "../state/expiry.js";
 import type { CollectionAndIndexChanges, ObjectIndexValues } from "../state/formats/data-changes.js";
@@ -166,7 +165,8 @@ export class OutcomeBuilder implements MethodTarget {
   state(definition: ObjectDefinition): PlainObjectOrArray {
     if (!this.#hasState) {
       this.#states = VisibleStates.of(definition, this.machine.shapes);
-      this.#state = this.#states.show(this.#before(), "command");
+      if (this.#before() === undefined) this.#states.checkCanCreate(this.machine);
+      this.#state = this.#states.show(this.#before());
       this.#hasState = true;
       this.#version = definition.version;
     }
@@ -179,13 +179,8 @@ export class OutcomeBuilder implements MethodTarget {
       : this.#stateChange === StateChangeKind.Removed;
   }
 
-  isStateRepeatable(): boolean {
-    const stored = this.#before();
-    return isRepeatable(this.#state, () => this.#states?.show(stored, "command"), stored?.state);
-  }
-
-  isMigrationUnrepeatable(): boolean {
-    return this.#before() !== undefined && this.isStateUnstored() && !this.isStateRepeatable();
+  isInitialMadeUp(definition: ObjectDefinition): boolean {
+    return this.#before() === undefined && InitialFields.of(definition).isMadeUp;
   }
 
   rows(): RowsDraft {
@@ -244,7 +239,8 @@ export class OutcomeBuilder implements MethodTarget {
     this.#bytes += CALL_BYTES + task.error.length;
   }
 
-  outcome(): Outcome {
+  /** `code` is the `RunnerElection.code` of the replica that has computed the index values. */
+  outcome(code?: number): Outcome {
     const stateChange = this.#stateChange;
     const whole = stateChange === StateChangeKind.Whole ? this.#encodeWhole(this.#current()) : undefined;
     return {
@@ -257,7 +253,8 @@ export class OutcomeBuilder implements MethodTarget {
       sent: this.#sent,
       alarmMs: this.#alarmMs,
       alarmProvenance: this.#alarmProvenance,
-      data: stateChange === StateChangeKind.None || stateChange === StateChangeKind.Removed ? undefined : this.#data(),
+      data:
+        stateChange === StateChangeKind.None || stateChange === StateChangeKind.Removed ? undefined : this.#data(code),
       taskChanges: this.#taskChanges,
       stateChange,
       size: whole?.length ?? this.#size,
@@ -265,14 +262,14 @@ export class OutcomeBuilder implements MethodTarget {
     };
   }
 
-  #data(): CollectionAndIndexChanges | undefined {
+  #data(code: number | undefined): CollectionAndIndexChanges | undefined {
     const isReset = this.#wasRemoved && this.stored?.refs !== undefined;
     if (!isReset && this.#rows === undefined && this.#indexed === undefined) return undefined;
     const collections = this.#rows?.changes() ?? [];
     if (!isReset && collections.length === 0 && this.#indexed === undefined) return undefined;
-    const { definitions, level } = this.machine;
-    const indexed = this.#indexed && withIndexCode(this.#indexed, definitions.get(this.#type), level);
-    return { isReset, collections, indexed };
+    if (this.#indexed === undefined) return { isReset, collections, indexed: undefined };
+    const { version, names, versions, values } = this.#indexed;
+    return { isReset, collections, indexed: { version, names, versions, values, code } };
   }
 
   /** The stored object from which the current state derives. */

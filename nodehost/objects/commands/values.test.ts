@@ -308,7 +308,7 @@ test("export and import keep dictionaries and holes", async () => {
   const operate: CallShardOperation = shards.operate.bind(shards);
   await importRecords([{ type: "words", key: "a", state }], importTargetOf(operate));
   const { value } = await exportShard(operate, 1, "words").next();
-  assert.deepEqual(value, { type: "words", key: "a", version: 1, state, deleted: [] });
+  assert.deepEqual(value, { type: "words", key: "a", version: 1, state, deleted: ["[]"] });
   // A client of 0.10 sends such a state in `exact`.
   const states = { state: encodeValue(state, "state"), exact: encodeWith(state, "state", EXACT_ENCODING) };
   await operate(1, "import", { records: [{ type: "words", key: "b", ...states }], replace: false, mode });

@@ -169,13 +169,77 @@ test("a migration that throws fails the feed and names the object, until it is c
   assert.deepEqual(await reader.read(), [IN_CENTS, "x"]);
 });
 
-test("a cursor from before level 11 gets only those types again that a query converts", async () => {
-  for (const [definition, ...expected] of [[Euros], [Cents, IN_CENTS]] as const) {
-    const shards = await open(10);
-    const reader = new Reader(shards);
-    await reader.read();
+const centsOf = (ofState: (balance: number) => number, ofRow = (amount: number) => 100 * amount) =>
+  accountOf(
+    { version: 2, migrate: { 2: (old: State) => ({ balance: ofState(old.balance) }) } },
+    { migrate: { 2: (amount: number) => ofRow(amount) } },
+  );
+
+test("a corrected helper of migrate delivers the type again, even if only the last of many objects changes", async () => {
+  const shards = await open();
+  for (let at = 0; at < 300; at++) await shards.call(`a${at}`, "deposit", [1]);
+  const reader = new Reader(shards);
+  await release(
+    shards,
+    centsOf((balance) => 100 * balance),
+  );
+  await reader.read();
+  const corrected = (value: number): number => (value === 5 ? 501 : 100 * value);
+  for (const [definition, last] of [
+    [centsOf(corrected), 'ann v2 {"balance":501}, v2 500'],
+    [centsOf(corrected, corrected), 'ann v2 {"balance":501}, v2 501'],
+  ] as const) {
+    shards.definitions = [definition, Other];
+    await shards.restart();
+    // The background job stalls, so the reader's own requests must finish the comparison.
+    shards.nextStep = () => (++steps === 1 ? new Promise(() => {}) : undefined);
+    let steps = 0;
+    await shards.world.run(10);
+    const lines = await reader.read();
+    assert.deepEqual([lines.length, lines.at(-1)], [301, last]);
+  }
+});
+
+test("a restart, a minified build or a refactoring delivers nothing again, whatever was written in between", async () => {
+  const shards = await open();
+  await shards.call("bo", "deposit", [1]);
+  await release(shards, Cents);
+  const reader = new Reader(shards);
+  await reader.read();
+  await shards.call("bo", "deposit", [1]);
+  const records = [{ type: "account", key: "cy", version: 1, state: encodeValue({ balance: 7 }, "state") }];
+  await shards.operate(1, "import", { records, replace: false, mode });
+  await reader.read();
+  const minified = accountOf(
+    { version: 2, migrate: { 2: (o: State) => ({ balance: o.balance * 1e2 }) } },
+    { migrate: { 2: (a: number) => a * 1e2 } },
+  );
+  for (const definition of [Cents, minified, centsOf((balance) => balance / 0.01)]) {
     await release(shards, definition);
-    assert.deepEqual(await reader.read(), [], "a host of level 10 can still read the position");
+    assert.deepEqual(await reader.read(), []);
+  }
+  const kept = shards.machine().data.fingerprints.list("account", "", 9);
+  assert.equal(kept.length, 4, "the states of ann and cy, and the old rows of ann and bo");
+});
+
+test("a reader that was away during a rollback and a corrected release gets the corrected values", async () => {
+  const shards = await open();
+  const reader = new Reader(shards);
+  await release(
+    shards,
+    centsOf((balance) => 10 * balance),
+  );
+  await reader.read();
+  for (const definition of [Euros, Cents]) await release(shards, definition);
+  assert.deepEqual(await reader.read(), [IN_CENTS]);
+});
+
+test("level 12 delivers only those types again that have a migrate", async () => {
+  for (const [definition, ...expected] of [[Euros], [Cents, IN_CENTS]] as const) {
+    const shards = await open(11);
+    const reader = new Reader(shards);
+    await release(shards, definition);
+    await reader.read();
     shards.level = FEATURE_LEVEL_MAX;
     await shards.world.run(2_000);
     assert.deepEqual(await reader.read(), expected);

@@ -1,14 +1,15 @@
 /**
  * Decides when the change feed must deliver the objects of a type again. A reader gets states and rows as a query sees
  * them, so a release can change them without an item in the change log. The reader's position therefore records the
- * "format" in which it got each type: a checksum of the code that converts stored values.
+ * "format" in which it got each type. That is a checksum of the type's version and defaults, and of its epoch, which rises
+ * when `migrate` gives another result than a reader has got (state/stores/feed-fingerprints.ts).
  *
  * Invariant: a reader gets no value of a new format before it has a position that records that format. So a reader that
  * crashes in the middle of a batch still lists again if the release is rolled back.
  */
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { defaultsChecksumOf } from "../releases/declarations.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { InitialFields } from "../releases/initial-fields.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import type { FeedFormat, FeedProgress } from "./feed-position.js";
@@ -16,16 +17,17 @@ import type { FeedFormat, FeedProgress } from "./feed-position.js";
 const CHECKSUMS = new WeakMap<ObjectDefinition, number>();
 
 /** Returns the format in which this replica delivers a type. A type without a definition is delivered as stored. */
-export function feedFormatOf({ definitions }: BaseObjectMachine, type: string): number {
+export function feedFormatOf({ definitions, data, level }: BaseObjectMachine, type: string): number {
   const definition = definitions.get(type);
   if (definition === undefined) return 0;
-  let checksum = CHECKSUMS.get(definition);
-  if (checksum === undefined) {
-    const text = [definition.version, ...migrationsOf(definition).sort()].join("\n");
-    checksum = crc32(text, defaultsChecksumOf(definition));
-    CHECKSUMS.set(definition, checksum);
-  }
-  return checksum;
+  const checksum = CHECKSUMS.getOrInsertComputed(definition, () =>
+    crc32([definition.version, ...migrationsOf(definition).sort()].join("\n"), InitialFields.of(definition).checksum()),
+  );
+  // What was migrated below level 12 has no fingerprints, so it is delivered again at that level.
+  if (!shardSupports(level, "feedFingerprints"))
+    return migrationsOf(definition).length > 0 ? crc32("-1", checksum) : checksum;
+  const epoch = data.fingerprints.epochOf(type);
+  return epoch === 0 ? checksum : crc32(String(epoch), checksum);
 }
 
 /**
@@ -63,7 +65,8 @@ function converts({ definitions, shapes }: BaseObjectMachine, type: string): boo
   return fills || migrationsOf(definition).length > 0;
 }
 
+/** Names the collections that have a `migrate`, and the state as "". */
 function migrationsOf({ migrate, collections = {} }: ObjectDefinition): string[] {
   const owners = [["", { migrate }] as const, ...Object.entries(collections)];
-  return owners.flatMap(([name, owner]) => (owner.migrate === undefined ? [] : `${name} ${owner.migrate}`));
+  return owners.flatMap(([name, owner]) => (owner.migrate === undefined ? [] : name));
 }

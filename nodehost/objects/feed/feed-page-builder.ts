@@ -28,7 +28,8 @@ import {
   maxEncodedTimerBytes,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, successorKey } from "../../../shared/objects/order.js";
-import { decodeValue, EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
 import { hasCollectionMigration } from "../releases/row-migration.js";
 import type { RunnerElection } from "../releases/runner-election.js";
@@ -44,6 +45,7 @@ import {
 import { EXPIRY_TIMER_LABEL } from "../state/formats/task.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { type ChangeLog, type ChangeLogItem, ChangeLogItemKind } from "../state/stores/change-log.js";
+import { type Fingerprint, fingerprintOf } from "../state/stores/feed-fingerprints.js";
 import { objectIdOf } from "../state/stores/task-store.js";
 import {
   exportedDueTimeOf,
@@ -93,6 +95,8 @@ export function isRawFeed({ asRecords, migrates }: ChangesRequest): boolean {
 
 /** Collects one page of a shard's change feed: changed objects, and then objects of the initial listing. */
 export class FeedPageBuilder {
+  /** By type, the fingerprints of the page's migrated values that the shard lacks. They must be stored before delivery. */
+  readonly fingerprints = new Map<string, Fingerprint[]>();
   readonly #machine: BaseObjectMachine;
   readonly #request: ChangesRequest;
   readonly #deps: FeedPageDeps;
@@ -251,10 +255,20 @@ export class FeedPageBuilder {
     if (stored === undefined) return known;
     const definition = this.#definitionFor(stored);
     const state = encodeWith(this.#stateOf(stored, definition), "state", EXACT_ENCODING);
+    if (definition?.migrate !== undefined && stored.version < definition.version) {
+      const input = { version: stored.version, bytes: encodeWith(stored.state, "state", EXACT_ENCODING) };
+      this.#addFingerprint(stored, fingerprintOf({ key: stored.key, collection: "", row: "" }, input, state));
+    }
     this.#stateBytes += state.length + stored.key.length;
     const draft = { stored, definition, state, reset: false, collections: new Map(), timers: new Map() };
     this.#drafts.set(objectIdOf(object), draft);
     return draft;
+  }
+
+  #addFingerprint({ type }: StoredObject, fingerprint: Fingerprint): void {
+    const { level, data } = this.#machine;
+    if (shardSupports(level, "feedFingerprints") && !data.fingerprints.has(type, fingerprint))
+      this.fingerprints.getOrInsert(type, []).push(fingerprint);
   }
 
   #stateOf(stored: StoredObject, definition: ObjectDefinition | undefined): PlainObjectOrArray {
@@ -344,8 +358,9 @@ export class FeedPageBuilder {
     let row: EncodedRow = [rowKey, bytes, from];
     if (definition !== undefined && from < definition.version && hasCollectionMigration(definition, name)) {
       const owner = { type: stored.type, key: stored.key, collection: name };
-      const old = { key: rowKey, value: decodeValue(bytes), from };
-      row = [rowKey, this.#deps.application.migratedRow(definition, owner, old), definition.version];
+      const migrated = this.#deps.application.migratedRow(definition, owner, { key: rowKey, bytes, from });
+      this.#addFingerprint(stored, fingerprintOf({ ...owner, row: key }, { version: from, bytes }, migrated));
+      row = [rowKey, migrated, definition.version];
     }
     this.#rowBytes += maxEncodedRowBytes(row);
     return row;

@@ -50,7 +50,7 @@ export interface FeedProgress {
   readonly afterKey: string | undefined;
   /** Undefined once the listing is complete. */
   readonly listing: InitialListingPosition | undefined;
-  /** Undefined for an archive, and below feature level 11. A listing then includes all types. */
+  /** Undefined for an archive, and in a position from version 0.10. A listing then includes all types. */
   readonly formats?: readonly FeedFormat[] | undefined;
 }
 

@@ -1,4 +1,5 @@
 /** A shard's side of the change feed: turning its log on and off, answering pages, and waking idle readers. */
+
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -11,20 +12,23 @@ import {
 } from "../../../shared/objects/feed-backlog.js";
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
+import type { MadeUpStore } from "../commands/made-up-store.js";
 import { canRunInShardState, checkCanStillRunInShardState } from "../guards/gate.js";
+import type { FeedComparer } from "../maintenance/feed-comparer.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import { encodeChangeLogSizeEntry } from "../state/stores/change-log.js";
+import { encodeFingerprintsEntry } from "../state/stores/feed-fingerprints.js";
 import { compareFeedFormats, feedFormatOf } from "./feed-formats.js";
 import { FEED_PAGE_LIMITS, FeedPageBuilder, isRawFeed } from "./feed-page-builder.js";
 import {
   checkFeedPosition,
   decodeFeedPosition,
   encodeFeedPosition,
+  type FeedFormat,
   type FeedPosition,
   type FeedProgress,
 } from "./feed-position.js";
@@ -33,10 +37,13 @@ type ChangeLog = NonNullable<BaseObjectMachine["changeLog"]>;
 type ObjectName = Pick<BacklogItem, "type" | "key">;
 
 const LISTING_START = { type: "", key: "" };
+const MIGRATED_BY_RUNNER = "only the replica that runs the commands delivers migrated objects";
 
 interface Request {
   readonly replica: ReplicaPort;
-  readonly application: Pick<AppInvoker, "random" | "feedStateOf" | "migratedRow">;
+  readonly application: Pick<AppInvoker, "random" | "feedStateOf" | "migratedRow" | "unstored">;
+  readonly madeUp: MadeUpStore;
+  readonly feedComparer: FeedComparer;
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly options: CallOptions;
 }
@@ -61,17 +68,16 @@ export async function setChangeLogSize(
 }
 
 /** Answers a request for one page of the shard's change feed. */
-export async function readChangeFeedPage(
-  request: ChangesRequest,
-  { replica, application, election }: Request,
-): Promise<ChangesPage<EncodedChange>> {
+export function readChangeFeedPage(request: ChangesRequest, parts: Request): Promise<ChangesPage<EncodedChange>> {
+  return parts.madeUp.reading(() => readPage(request, parts), parts.options);
+}
+
+async function readPage(request: ChangesRequest, parts: Request): Promise<ChangesPage<EncodedChange>> {
+  const { replica, application, election } = parts;
   const { machine, shardId } = replica;
   const source = { shardId, lineage: replica.lineage(), slots: request.lastSlot - request.firstSlot + 1 };
-  // A host of an earlier level cannot read a position with formats.
   const compare = (progress: FeedProgress) =>
-    isRawFeed(request) || !shardSupports(machine.level, "feedFormats")
-      ? { formats: undefined, changed: [] }
-      : compareFeedFormats(machine, progress, request.types);
+    isRawFeed(request) ? { formats: undefined, changed: [] } : compareFeedFormats(machine, progress, request.types);
   if (request.position === undefined) {
     const log = logOf(replica);
     checkTypes(machine, request.types);
@@ -101,30 +107,55 @@ export async function readChangeFeedPage(
   // change log must not wait: it would fall behind under load, and the log would drop items that it still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
+  const isCompared = !hasFingerprints(machine, request) || (await advanceComparison(request, parts));
   checkCanStillRunInShardState("shardOperation", machine);
   const log = logOf(replica);
   checkFeedPosition(inLog, log, source);
   const { formats, changed } = compare(from);
   if (changed.length > 0) {
     // Only the runner changes a reader's format. Otherwise the replicas of a rolling release would restart the listing
-    // in turn. The client asks the other replicas after this error.
-    if (!election.isRunner)
-      throw new OpError(
-        "DL_ERR_SHARD_NOT_READY",
-        `the reader has ${changed.join(", ")} from other code than this host's`,
-      );
-    const position = encodeFeedPosition(log, source, { ...from, listing: LISTING_START, formats });
+    // in turn. The listing waits for the comparison, which could otherwise restart it.
+    checkIsRunner(election, `the reader has ${changed.join(", ")} from other code than this host's`);
+    const position = encodeFeedPosition(log, source, isCompared ? { ...from, listing: LISTING_START, formats } : from);
     return { changes: [], position, isAtEnd: false };
   }
-  const delivered = backlog && page.addBacklog(backlog);
-  if (backlog !== undefined && delivered !== undefined) {
-    const position = encodeFeedPosition(log, source, { ...from, formats, ...oldestUndelivered(backlog, delivered) });
-    return { changes: page.changes(), position, isAtEnd: false, delivered };
+  const answer = application.unstored.guard((): ChangesPage<EncodedChange> => {
+    const delivered = backlog && page.addBacklog(backlog);
+    if (backlog !== undefined && delivered !== undefined) {
+      const position = encodeFeedPosition(log, source, { ...from, formats, ...oldestUndelivered(backlog, delivered) });
+      return { changes: page.changes(), position, isAtEnd: false, delivered };
+    }
+    const next = { ...page.fill(log, { ...inLog, formats }), formats };
+    const isAtEnd = isCompared && next.offset === log.end && next.listing === undefined;
+    const unread = next.offset < log.end && { unread: { from: next.offset, to: log.end } };
+    return { changes: page.changes(), position: encodeFeedPosition(log, source, next), isAtEnd, ...unread };
+  });
+  for (const [type, fingerprints] of page.fingerprints) {
+    checkIsRunner(election, MIGRATED_BY_RUNNER);
+    await commitEntry(replica, encodeFingerprintsEntry(type, fingerprints), parts.options.timeoutMs);
+    replica.checkReadable();
   }
-  const next = { ...page.fill(log, { ...inLog, formats }), formats };
-  const isAtEnd = next.offset === log.end && next.listing === undefined;
-  const unread = next.offset < log.end && { unread: { from: next.offset, to: log.end } };
-  return { changes: page.changes(), position: encodeFeedPosition(log, source, next), isAtEnd, ...unread };
+  return page.fingerprints.size > 0 && hasOtherFormat(machine, formats) ? { ...answer, isAtEnd: false } : answer;
+}
+
+/** True if readers have got migrated values of the wanted types. Only the runner knows whether those are still right. */
+function hasFingerprints({ definitions, data }: BaseObjectMachine, request: ChangesRequest): boolean {
+  const types = isRawFeed(request) ? [] : (request.types ?? [...definitions.keys()]);
+  return types.some((type) => data.fingerprints.list(type, "", 1).length > 0);
+}
+
+function advanceComparison({ types }: ChangesRequest, { election, feedComparer }: Request): Promise<boolean> {
+  checkIsRunner(election, MIGRATED_BY_RUNNER);
+  return feedComparer.advance(types);
+}
+
+/** The client asks the other replicas after this error. */
+function checkIsRunner(election: Request["election"], reason: string): void {
+  if (!election.isRunner) throw new OpError("DL_ERR_SHARD_NOT_READY", reason);
+}
+
+function hasOtherFormat(machine: BaseObjectMachine, formats: readonly FeedFormat[] = []): boolean {
+  return formats.some((format) => format.checksum !== feedFormatOf(machine, format.type));
 }
 
 /**
@@ -178,13 +209,13 @@ function oldestUndelivered(
  * contains the log's current checksum, so a caller that does not know that checksum always gets 1.
  */
 export function watchChangeLogEnd(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
-  const { shardId, offset, checksum, formats = [] } = decodeFeedPosition(position);
+  const { shardId, offset, checksum, formats } = decodeFeedPosition(position);
   // The change feed serves archives, which must continue under every limit.
   return replica.watch(
     (machine) => {
       const log =
         shardId === replica.shardId && canRunInShardState("shardOperation", machine) ? machine.changeLog : undefined;
-      const hasChanged = formats.some((format) => format.checksum !== feedFormatOf(machine, format.type));
+      const hasChanged = hasOtherFormat(machine, formats);
       return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum || hasChanged));
     },
     { ...options, isExempt: true },

@@ -1,10 +1,9 @@
 /** Indexes through releases and rollbacks: what is filled again, what is left out, and what `find` sees meanwhile. */
 
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { type FindRequest, findAcrossShards, type RetrySchedule } from "../../../shared/objects/find.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { all } from "../../../test/kit/data-model.js";
 import { mode } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -44,13 +43,8 @@ const minifiedName = (s: State) => s.name;
 const lower = (state: State) => state.name.toLowerCase();
 const team = (state: State) => [state.team as string, state.name];
 
-async function shardsWith(
-  definition: ObjectDefinition,
-  count: number,
-  level = FEATURE_LEVEL_MAX,
-): Promise<ObjectShards> {
+async function shardsWith(definition: ObjectDefinition, count: number): Promise<ObjectShards> {
   const shards = new ObjectShards([definition]);
-  shards.level = level;
   for (let from = 0; from < count; from += 250) {
     const records = Array.from({ length: Math.min(250, count - from) }, (_, i) => {
       return { type: "user", key: `k${from + i}`, state: encodeValue({ name: "Ann" }, "state") };
@@ -83,12 +77,6 @@ function find(
 
 async function count(shards: ObjectShards, index: string, options = {}): Promise<number> {
   return (await all(find(shards, index, options))).length;
-}
-
-function warningsOf(t: TestContext): string[] {
-  const warnings: string[] = [];
-  t.mock.method(process, "emitWarning", (text: string) => void warnings.push(text));
-  return warnings;
 }
 
 /** Counts the hits like a client, which repeats the requests that a replica refuses for now. */
@@ -195,6 +183,20 @@ test("a change in a function that the index calls is noticed too", async () => {
   assert.equal(await countSoon(shards, "name", { equals: "ann" }), 1_500);
 });
 
+test("a restart with unchanged code never makes find wait, and a helper that changes only the last object is noticed", async () => {
+  const through = (helper: (name: string) => string) => (state: State) => helper(state.name);
+  const shards = await shardsWith(userOf(1, { name: { version: 1, value: through(String) } }), 1_500);
+  await shards.call("z", "put", [{ name: " Bo" }]);
+  await restartWith(shards, through(String));
+  assert.deepEqual(await failuresDuringScan(shards), []);
+  await restartWith(
+    shards,
+    through((text) => text.trim()),
+  );
+  await shards.world.run(2_000);
+  assert.equal(await count(shards, "name", { equals: "Bo" }), 1);
+});
+
 test("a function that never returns the same value is scanned once, and not for ever", async () => {
   let calls = 0;
   const value = () => `${calls++}`;
@@ -231,25 +233,13 @@ test("objects that a rollback refuses neither start a rebuild nor make find fail
   assert.equal(await count(shards, "team"), 0);
 });
 
-test("the upgrade never makes find wait or fail, and objects that were left out before it stay left out", async () => {
-  const shards = await shardsWith(userOf(1, {}), 1_500, 10);
-  await shards.call("k0", "put", [{ team: "a" }]);
-  await release(shards, userOf(1, { team: { version: 1, value: team } }));
-  shards.level = FEATURE_LEVEL_MAX;
+test("objects that were left out before level 11 stay left out, and make find neither wait nor fail", async () => {
+  const shards = new ObjectShards([userOf(2, { team })]);
+  await shards.replay("left-out users, level 3");
   assert.deepEqual(await failuresDuringScan(shards, "team"), []);
-  shards.definitions = [userOf(1, { team: { version: 1, value: (s) => [s.team as string, s.name] } })];
   await shards.restart();
   assert.deepEqual(await failuresDuringScan(shards, "team"), []);
-  assert.deepEqual([await count(shards, "team"), indexStatusOf(shards.machine())[0]?.failed], [1, 1_499]);
-});
-
-test("the upgrade corrects values that were already wrong, while find answers", async () => {
-  const through = (helper: (state: State) => string) => (state: State) => helper(state);
-  const shards = await shardsWith(userOf(1, { name: { version: 1, value: through(name) } }), 1_500, 10);
-  await restartWith(shards, through(lower));
-  shards.level = FEATURE_LEVEL_MAX;
-  assert.deepEqual(await failuresDuringScan(shards), []);
-  assert.equal(await count(shards, "name", { equals: "ann" }), 1_500);
+  assert.deepEqual([await count(shards, "team"), indexStatusOf(shards.machine())[0]?.failed], [1, 2]);
 });
 
 test("a plain index is filled with each version, and find waits for it instead of giving old values", async () => {
@@ -293,11 +283,6 @@ test("the count of left-out objects falls with a command, a removal and correcte
   assert.deepEqual(await shards.operate(1, "import", { records: copies, replace: false, mode }), new Uint8Array(3));
   assert.equal(failed(), 600);
   await assert.rejects(count(shards, "team"), /would miss user "copy k10": /);
-  assert.equal(
-    await release(shards, userOf(1, { team: { version: 1, value: team } })),
-    0,
-    "a retry in vain writes nothing",
-  );
   await release(shards, userOf(1, { team: { version: 1, value: (state) => [state.team ?? "", state.name] } }));
   assert.deepEqual([failed(), await count(shards, "team")], [0, 602]);
 });
@@ -355,16 +340,6 @@ test("a fill that began at level 3 continues after the upgrade", async () => {
     [isReady, await count(shards, "name"), shards.machine().data.indexesOf("user")[0]?.start],
     [false, 1_200, start],
   );
-});
-
-test("below level 11 a changed function warns, and the rise of the level corrects its values", async (t) => {
-  const shards = await shardsWith(userOf(1, { name: { version: 1, value: name } }), 3, 10);
-  const warnings = warningsOf(t);
-  assert.equal(await release(shards, userOf(1, { name: { version: 1, value: lower } })), 0);
-  assert.equal(warnings.length, 1);
-  shards.level = FEATURE_LEVEL_MAX;
-  await shards.world.when("the level rises", () => shards.machine().level === shards.level);
-  assert.equal(await countSoon(shards, "name", { equals: "ann" }), 3);
 });
 
 test("find mixes versions neither between shards nor between pages", async () => {

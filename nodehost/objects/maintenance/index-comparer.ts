@@ -2,16 +2,14 @@
  * Compares the stored index values of a shard with those that this replica's code computes.
  *
  * Besides the scan (index-builder.ts), every replica compares a small sample, once for each scan and each definition.
- * That has two uses. `find` learns immediately of a change that affects many objects, even before the runner has
- * noticed the release. And the runner notices a change that leaves the text of the index function as it is, such as one
- * in a function that it calls.
+ * So `find` learns immediately of a change that affects many objects, even before the runner has noticed the release.
  */
+
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
 import { objectTooNewReason } from "../guards/gate.js";
-import { indexCodeOf, indexDeclarationOf, indexSourceChecksumsOf } from "../releases/declarations.js";
-import { visibleStateOf } from "../releases/visible-states.js";
+import { indexDeclarationOf } from "../releases/declarations.js";
+import type { RunnerElection } from "../releases/runner-election.js";
 import { INDEX_BLOCKER_MARKER, isIndexFailure } from "../state/formats/data-changes.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
 import type { BaseObjectMachine } from "../state/machine.js";
@@ -28,8 +26,6 @@ const SAMPLE = { objects: 128, failed: 8, bytes: 256 * 1024 };
 
 interface Sample {
   readonly definition: ObjectDefinition;
-  /** The shard's last scan when this definition was first compared. */
-  readonly firstScan: number;
   readonly scan: number;
   readonly isScanning: boolean;
   /** The names of the indexes in which a value differs. */
@@ -40,27 +36,24 @@ interface Sample {
 export class IndexComparer {
   readonly #machine: BaseObjectMachine;
   readonly #application: AppInvoker;
+  readonly #election: Pick<RunnerElection, "code">;
   /** By object type. */
   readonly #samples = new Map<string, Sample>();
 
-  constructor(machine: BaseObjectMachine, application: AppInvoker) {
+  constructor(machine: BaseObjectMachine, application: AppInvoker, election: RunnerElection) {
+    this.#election = election;
     this.#machine = machine;
     this.#application = application;
   }
 
-  /** Makes the next `differing` take new samples. */
-  forget(): void {
-    this.#samples.clear();
-  }
-
-  /** Computes an object's values for these indexes. With `reports`, failures are logged. */
+  /** Computes an object's values for these indexes. With `reports`, failures are logged. The values may be made up. */
   valuesOf(
     definition: ObjectDefinition,
     stored: StoredObject,
     indexes: readonly StoredIndex[],
     reports: boolean,
   ): string[] {
-    const state = () => visibleStateOf(stored, definition, this.#machine.shapes);
+    const state = () => this.#application.unstored.stateOf(stored, definition, this.#machine.shapes);
     const names = indexes.map(({ name }) => name);
     return this.#application.indexValues(definition, { key: stored.key, state, reports }, names);
   }
@@ -86,32 +79,34 @@ export class IndexComparer {
     return values.every(isEqual) ? undefined : values;
   }
 
+  /** The `IndexSet.code` of the scans that this replica starts. */
+  get code(): number {
+    return this.#election.code;
+  }
+
   /** Returns the names of the ready indexes in which the sample has found a value that differs. */
   differing(definition: ObjectDefinition): readonly string[] {
     const set = this.#machine.data.indexSets.all.get(definition.name);
-    if (set === undefined || !shardSupports(this.#machine.level, "indexScans")) return [];
+    if (set === undefined) return [];
     const { scan = 0 } = set;
     const isScanning = set.indexes.some(({ next }) => next !== undefined);
     const last = this.#samples.get(definition.name);
     const known = last?.definition === definition ? last : undefined;
     if (known?.scan === scan && known.isScanning === isScanning) return known.differing;
-    const firstScan = known?.firstScan ?? scan;
-    // Trust a whole scan by this code. Otherwise a function that reads the clock would start one scan after the other.
-    const isTrusted = !isScanning && scan > firstScan && set.code === indexCodeOf(definition);
-    const differing = isTrusted ? [] : this.#sample(definition, set);
-    this.#samples.set(definition.name, { definition, firstScan, scan, isScanning, differing });
+    // Trust a whole scan by this code. Otherwise a function that reads the clock would make `find` wait permanently.
+    const isTrusted = !isScanning && set.code === this.code;
+    const differing = isTrusted ? [] : this.#application.unstored.collect(() => this.#sample(definition, set)).value;
+    this.#samples.set(definition.name, { definition, scan, isScanning, differing });
     return differing;
   }
 
   #sample(definition: ObjectDefinition, set: IndexSet): string[] {
     const { name: type, version } = definition;
     const declaration = indexDeclarationOf(definition);
-    const checksums = indexSourceChecksumsOf(definition, declaration);
     const differs = (index: StoredIndex): boolean => {
       const at = declaration.names.indexOf(index.name);
       if (!index.isReady || !isSameIndex(declaration, at, index)) return false;
-      const reason =
-        set.code === undefined ? scanReasonOf(set, index, { version, checksum: checksums[at] ?? 0 }) : index.reason;
+      const reason = set.code === undefined ? scanReasonOf(set, index, { version, checksum: 0 }) : index.reason;
       if (reason === "upgrade") return false;
       // Begin with objects that have failed, so that corrected code ends the failure of `find`.
       const failed = this.#machine.data.indexSets.leftOut(index, "", SAMPLE.failed, INDEX_BLOCKER_MARKER);

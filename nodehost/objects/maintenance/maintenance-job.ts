@@ -1,11 +1,10 @@
-import type { AppInvoker } from "../commands/app-invoker.js";
 import { canRunInShardState, conditionBlocks } from "../guards/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
 import { BackgroundJob } from "../runtime/background-job.js";
 import { encodeRecountVersionsEntry, encodeSweepRowsEntry } from "../state/formats/data-changes.js";
-import { IndexBuilder } from "./index-builder.js";
-import type { IndexComparer } from "./index-comparer.js";
+import type { FeedComparer } from "./feed-comparer.js";
+import type { IndexBuilder } from "./index-builder.js";
 
 /**
  * An import can upload a collection's rows in parts, before it writes their object. These rows are discarded as
@@ -17,21 +16,23 @@ const FULL_POLL_MS = 1_000;
 const STAGED_PER_ENTRY = 1_000;
 
 /**
- * The background job that maintains a shard's data: it builds indexes, counts objects by version, and removes
+ * The background job that maintains a shard's data: it builds indexes, compares the feed's values, counts objects by version, and removes
  * unreferenced and abandoned rows.
  */
 export class MaintenanceJob {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
   readonly #filler: IndexBuilder;
+  readonly #feed: FeedComparer;
   readonly job: BackgroundJob;
   /** Time of the next search for abandoned rows. */
   #searchMs = 0;
 
-  constructor(replica: ReplicaPort, election: RunnerElection, application: AppInvoker, comparer: IndexComparer) {
+  constructor(replica: ReplicaPort, election: RunnerElection, filler: IndexBuilder, feed: FeedComparer) {
     this.#replica = replica;
     this.#election = election;
-    this.#filler = new IndexBuilder(replica, application, comparer);
+    this.#filler = filler;
+    this.#feed = feed;
     this.job = new BackgroundJob(replica, "indexes cannot be filled, or removed rows cannot be freed", () =>
       this.#step(),
     );
@@ -41,7 +42,7 @@ export class MaintenanceJob {
     await this.#replica.nextStep?.();
     const { machine } = this.#replica;
     if (!this.#election.isRunner || !canRunInShardState("upkeep", machine)) {
-      this.#filler.reset();
+      this.#feed.reset();
       return undefined;
     }
     this.#replica.checkReadable();
@@ -52,11 +53,12 @@ export class MaintenanceJob {
     const abandoned = this.#abandoned();
     const sweeps = abandoned.length > 0 || data.hasGarbage;
     const [uncounted] = data.versionCounts.uncounted;
-    if (fill?.entry !== undefined) await commitEntry(this.#replica, fill.entry);
-    fill?.onDone?.();
     if (uncounted !== undefined) await commitEntry(this.#replica, encodeRecountVersionsEntry(uncounted));
     if (sweeps) await commitEntry(this.#replica, encodeSweepRowsEntry(abandoned));
-    if (fill !== undefined || uncounted !== undefined || sweeps) return 0;
+    const isCompared = await this.#feed.advance();
+    // The build comes last, because it fails for as long as a made-up value cannot be stored.
+    await fill?.();
+    if (fill !== undefined || !isCompared || uncounted !== undefined || sweeps) return 0;
     if (isFull) return FULL_POLL_MS;
     return data.stagedIds(1).length > 0 ? STAGED_POLL_MS : undefined;
   }

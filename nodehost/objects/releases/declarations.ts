@@ -2,15 +2,12 @@
  * Derives two things from object definitions: the indexes that a shard must maintain, and the versions that a replica
  * announces.
  */
-import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { unwrapIndexDefinition } from "../../../shared/objects/index-definition.js";
-import { shardSupports } from "../../../shared/types/features.js";
-import type { IndexDeclaration, ObjectIndexValues } from "../state/formats/data-changes.js";
+import type { IndexDeclaration } from "../state/formats/data-changes.js";
 import type { TypeVersions } from "../state/formats/entry.js";
 import type { BaseObjectMachine } from "../state/machine.js";
 import type { StoredIndex } from "../state/stores/index-sets.js";
-import { initialChecksumOf } from "./initial-fields.js";
 
 /** Separates a type name from an index name. No type name contains this character. */
 const SEPARATOR = "/";
@@ -21,51 +18,6 @@ export function indexDeclarationOf({ version, indexes = {} }: ObjectDefinition):
   const versions = sorted.map(([, index]) => unwrapIndexDefinition(index).version);
   const hasOwn = versions.some((own) => own > 0);
   return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
-}
-
-/** Returns a checksum of the source code of each index function, ignoring white space. A checksum is never 0. */
-export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { names }: IndexDeclaration): number[] {
-  const texts = new Map(
-    Object.entries(indexes).map(([name, index]) => [name, String(unwrapIndexDefinition(index).value)]),
-  );
-  return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
-}
-
-/** Like `initialChecksumOf`, but 0 if `initial` throws. The calls that need an initial value report that exception. */
-export function defaultsChecksumOf(definition: ObjectDefinition): number {
-  try {
-    return initialChecksumOf(definition);
-  } catch {
-    return 0;
-  }
-}
-
-const INDEX_CODES = new WeakMap<ObjectDefinition, number>();
-
-/**
- * Returns a checksum of all that decides a type's index values: the index functions, and the code that makes the states
- * that they read. It is small enough for four bytes of each outcome. White space counts, because it may be in a string.
- */
-export function indexCodeOf(definition: ObjectDefinition): number {
-  let code = INDEX_CODES.get(definition);
-  if (code === undefined) {
-    const { version, indexes = {}, migrate } = definition;
-    const texts = Object.entries(indexes).map(([name, index]) => `${name} ${unwrapIndexDefinition(index).value}`);
-    code = crc32([version, migrate, ...texts.sort()].join("\n"), defaultsChecksumOf(definition)) >>> 4;
-    INDEX_CODES.set(definition, code);
-  }
-  return code;
-}
-
-/** Adds the code that has computed an object's index values, if the shard's feature level allows it. */
-export function withIndexCode(
-  indexed: ObjectIndexValues,
-  definition: ObjectDefinition | undefined,
-  level: number,
-): ObjectIndexValues {
-  if (definition === undefined || !shardSupports(level, "indexScans")) return indexed;
-  const { version, names, versions, values } = indexed;
-  return { version, names, versions, values, code: indexCodeOf(definition) };
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Finds out which top-level fields a type's `initial` has, and which of them get another value in each call. */
+/** Finds out which fields a type's `initial` has, and which of them it makes up, such as ids and times. */
 
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
@@ -6,18 +6,18 @@ import { copyStateAsStored, initialStateAtLoadOf, type ObjectDefinition } from "
 import {
   EXACT_ENCODING,
   encodeWith,
+  isPlain,
   type PlainObject,
   type PlainObjectOrArray,
   ValueReader,
   ValueTag,
 } from "../../../shared/objects/value.js";
-import { isRepeatable } from "./repeatable.js";
+import { fieldsOf, hasField, isNested, pathOf, valueOfField } from "../state/formats/field-paths.js";
+import { shallowCopy } from "../state/values/layered.js";
+import { awaitNextMillisecond, SAMPLES, SourceObserver } from "./made-up.js";
 
-/** A field that picks one of two values at random passes as constant once in 2^32 processes. */
-const SAMPLES = 32;
-
-/** Source text that reads the clock. */
-const READS_CLOCK = /\bDate\s*\.\s*now\b|\bnew\s+Date\b(?!\s*\(\s*[^\s)])|\bTemporal\s*\.\s*Now\b/;
+/** Each sample turns the clock back by a further 400 days, 1 hour, 1 minute, 1 second and 1 ms, which changes every unit. */
+const SHIFT_MS = 400 * 86_400_000 + 3_661_001;
 
 const CACHE = new WeakMap<ObjectDefinition, InitialFields>();
 
@@ -28,45 +28,62 @@ export function initialStateOf({ name, initial }: ObjectDefinition): PlainObject
   return copyStateAsStored(initial(), `${name}: the initial state`, { strict: false });
 }
 
-/** The top-level fields of one definition's `initial`. A state that is an array has none. */
+/** The fields of one definition's `initial` (state/formats/field-paths.ts). A state that is an array has none. */
 export class InitialFields {
+  /** A key that differs from call to call, such as today's date, is no field. */
   readonly names: readonly string[];
+  /** The result of `initial` when the module was loaded. */
+  readonly defaults: PlainObject;
+  /** The fields whose values are made up, and the fields that contain them. */
+  readonly madeUp: ReadonlySet<string>;
+  /** True if any part of the initial state is made up. */
+  readonly isMadeUp: boolean;
   readonly #nameSet: ReadonlySet<string>;
   readonly #definition: ObjectDefinition;
-  /** The result of `initial` when the module was loaded. A time differs from it, even if two later calls agree. */
-  readonly defaults: PlainObject;
-  readonly #varying = new Set<string>();
-  #isSampled = false;
 
   static of(definition: ObjectDefinition): InitialFields {
-    let fields = CACHE.get(definition);
-    if (fields === undefined) {
-      fields = new InitialFields(definition);
-      CACHE.set(definition, fields);
-    }
-    return fields;
+    return CACHE.getOrInsertComputed(definition, () => new InitialFields(definition));
   }
 
   private constructor(definition: ObjectDefinition) {
+    const state = initialStateAtLoadOf(definition);
+    const defaults = Array.isArray(state) ? {} : state;
+    const madeUp = new Set<string>();
+    let names = fieldsOf(state);
+    let isMadeUp = false;
+    for (const sample of samplesOf(definition)) {
+      if (isDeepStrictEqual(sample, state)) continue;
+      isMadeUp = true;
+      if (isPlain(sample)) names = names.filter((name) => hasField(sample, name));
+      for (const name of names)
+        if (!isPlain(sample) || !isDeepStrictEqual(valueOfField(sample, name), valueOfField(defaults, name)))
+          madeUp.add(name);
+    }
     this.#definition = definition;
-    const { state, fields } = initialStateAtLoadOf(definition);
-    this.defaults = Array.isArray(state) ? {} : state;
-    this.names = fields;
-    this.#nameSet = new Set(fields);
-    // A coarse time, such as today's date, stays the same for so long that no comparison of two calls reveals it.
-    if (!READS_CLOCK.test(String(definition.initial))) return;
-    for (const name of fields)
-      if (!isRepeatable(this.defaults[name], () => this.defaults[name])) this.#varying.add(name);
+    this.#nameSet = new Set(names);
+    this.names = names;
+    this.defaults = defaults;
+    this.madeUp = madeUp;
+    this.isMadeUp = isMadeUp;
   }
 
-  /** Runs `initial`. `varying` names the fields whose values are made up, such as ids and times. */
-  sample(): { readonly values: PlainObject; readonly varying: ReadonlySet<string> } {
-    for (let left = this.#isSampled ? 0 : SAMPLES; left > 0; left--) this.#run();
-    this.#isSampled = true;
-    return { values: this.#run(), varying: this.#varying };
+  /** Returns a copy of the state that has these fields from a new run of `initial`. It shares all other parts. */
+  fill(state: PlainObject, missing: readonly string[]): PlainObject {
+    const values = Object(initialStateOf(this.#definition));
+    const withValue = (parent: PlainObject, [key = "", ...rest]: readonly string[], value: unknown): PlainObject => {
+      const copy = shallowCopy(parent);
+      copy[key] = rest.length === 0 ? value : withValue(Object(parent[key]), rest, value);
+      return copy;
+    };
+    return missing
+      .filter((name) => hasField(values, name))
+      .reduce((filled, name) => withValue(filled, pathOf(name), valueOfField(values, name)), state);
   }
 
-  /** True if the encoded state has all fields, or is an array. It decodes no value, because imports call it. */
+  /**
+   * True if the encoded state certainly has all fields, or is an array. It decodes no value, because imports call it,
+   * so it is false for a type with nested fields.
+   */
   areAllIn(state: Uint8Array): boolean {
     const r = new ValueReader(state);
     if (r.u8() === ValueTag.Array) return true;
@@ -80,36 +97,31 @@ export class InitialFields {
 
   /** Encodes those of these fields whose values are constant. Returns undefined if there are none. */
   encodeDefaults(names: readonly string[]): Uint8Array | undefined {
-    try {
-      if (names.length > 0 && !this.#isSampled) this.sample();
-    } catch {
-      // The calls that need an initial value report the exception.
-      return undefined;
-    }
-    const constant = names.filter((name) => !this.#varying.has(name)).map((name) => [name, this.defaults[name]]);
+    const constant = names.filter((name) => !this.madeUp.has(name));
     if (constant.length === 0) return undefined;
-    return encodeWith(Object.fromEntries(constant), "the initial state", EXACT_ENCODING);
+    const entries = constant.map((name) => [name, valueOfField(this.defaults, name)]);
+    return encodeWith(Object.fromEntries(entries), "the initial state", EXACT_ENCODING);
   }
 
-  /** A checksum of the fields and their constant values. */
+  /** A checksum of the fields and their constant values, which decide what is filled into a stored state. */
   checksum(): number {
-    const { values, varying } = this.sample();
-    const fields = this.names.toSorted().map((name) => (varying.has(name) ? [name] : [name, values[name]]));
+    const fields = this.names
+      .filter((name) => !isNested(name) || this.madeUp.has(pathOf(name)[0] ?? ""))
+      .toSorted()
+      .map((name) => (this.madeUp.has(name) ? [name] : [name, valueOfField(this.defaults, name)]));
     return crc32(encodeWith(fields, "the initial state", EXACT_ENCODING));
-  }
-
-  #run(): PlainObject {
-    const state = initialStateOf(this.#definition);
-    const values = Array.isArray(state) ? {} : state;
-    for (const name of this.names) if (!isDeepStrictEqual(values[name], this.defaults[name])) this.#varying.add(name);
-    return values;
   }
 }
 
-/**
- * Returns a checksum that changes when a release adds a field to `initial` or changes a default, and so may change what
- * code sees of a stored state. It does not depend on the source text. Throws what `initial` throws.
- */
-export function initialChecksumOf(definition: ObjectDefinition): number {
-  return InitialFields.of(definition).checksum();
+/** Yields results of `initial` under other clocks. A run that throws yields undefined, which casts doubt on every field. */
+function* samplesOf(definition: ObjectDefinition): Iterable<PlainObjectOrArray | undefined> {
+  const sources = new SourceObserver();
+  awaitNextMillisecond();
+  for (let at = 0; at < SAMPLES; at++) {
+    try {
+      yield sources.runWithIntl(() => initialStateOf(definition), at * SHIFT_MS).value;
+    } catch {
+      yield undefined;
+    }
+  }
 }

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { encodeShapesEntry } from "../state/formats/shapes.js";
 
@@ -34,9 +33,8 @@ async function deploy(shards: ObjectShards, ...definitions: ObjectDefinition[]):
   await shards.world.run(10);
 }
 
-async function withAccount(level = FEATURE_LEVEL_MAX): Promise<ObjectShards> {
+async function withAccount(): Promise<ObjectShards> {
   const shards = new ObjectShards([Account, Other]);
-  shards.level = level;
   await shards.call("a", "deposit", [100]);
   await shards.call("a", "note");
   return shards;
@@ -102,14 +100,12 @@ test("a type without objects may be renamed, unless old code still creates one",
 });
 
 test("names without a definition at the first run of level 11 are a baseline", async () => {
-  const shards = await withAccount(10);
-  await deploy(shards, Other);
-  shards.level = FEATURE_LEVEL_MAX;
-  await deploy(shards, Other);
+  const shards = new ObjectShards([Other]);
+  await shards.replay("indexed users, level 3");
+  await shards.world.run(100);
   await deploy(shards, Wallet, Other);
   assert.equal(await shards.call("a", "deposit", [1]), 1);
-  await deploy(shards, Account, Other);
-  assert.equal(await shards.call("a", "balance"), 100);
+  assert.equal(shards.machine().shapes.types.get("user")?.isDefined, false);
 });
 
 test("a renamed collection fails, also in new objects, until the drop is declared", async () => {

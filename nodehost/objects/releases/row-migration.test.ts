@@ -125,7 +125,12 @@ test("a page of follow ends when migrate has used its time, and the next page co
   await shards.call("ann", "buy", ["seat", 5]);
   let spentMs = 0;
   t.mock.method(shards.env, "now", () => shards.world.nowMs + spentMs);
-  await release(shards, 2, () => (spentMs += 10));
+  await release(shards, 2, (value) => {
+    spentMs += 5;
+    return value;
+  });
+  // The first row runs migrate many times, and each further one twice.
+  await shards.operate(1, "follow", { type: "user", key: "ann", collection: "tickets", after: 4 });
   const page = (after: number) =>
     shards.operate(1, "follow", { type: "user", key: "ann", collection: "tickets", after });
   const first = await page(0);

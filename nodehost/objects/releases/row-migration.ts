@@ -1,19 +1,24 @@
 /**
- * Uses a collection's `migrate` function to convert rows that an older version has written. Nothing is written back.
+ * Uses a collection's `migrate` function to convert rows that an older version has written.
  */
+
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
 import { detectThenableAndIgnoreRejection } from "../../../shared/objects/schemas.js";
-import { ValueWriter } from "../../../shared/objects/value.js";
+import { decodeValue, ValueWriter } from "../../../shared/objects/value.js";
 import { Mistake } from "../drafts/draft-node.js";
+import { MigrationObserver } from "./made-up.js";
 
-/** A decoded row, and the version that wrote it. */
+/** An encoded row, and the version that wrote it. */
 export interface RowToMigrate {
   readonly key: RowKey;
-  readonly value: unknown;
+  readonly bytes: Uint8Array;
   readonly from: number;
 }
+
+/** By the collection's definition. */
+const OBSERVERS = new WeakMap<object, MigrationObserver>();
 
 /** True if the collection `name` has a `migrate` function for its rows. */
 export function hasCollectionMigration({ collections }: ObjectDefinition, name: string): boolean {
@@ -21,14 +26,23 @@ export function hasCollectionMigration({ collections }: ObjectDefinition, name: 
 }
 
 /**
- * Converts a row's value to the format of `definition.version`, and returns it encoded. Errors that the application
- * throws are passed on.
+ * Converts a row's value to the format of `definition.version`, and returns it encoded. `isMadeUp` says that it may be
+ * different the next time. Errors that the application throws are passed on.
  */
-export function migrateAndEncodeRow(
+export function migrateRow(
   definition: ObjectDefinition,
   name: string,
-  { key, value, from }: RowToMigrate,
-): Uint8Array {
+  row: RowToMigrate,
+): { readonly value: Uint8Array; readonly isMadeUp: boolean } {
+  const observer = OBSERVERS.getOrInsertComputed(
+    definition.collections?.[name] ?? definition,
+    () => new MigrationObserver(),
+  );
+  return observer.run(row.from, () => migrateAndEncode(definition, name, row));
+}
+
+function migrateAndEncode(definition: ObjectDefinition, name: string, { key, bytes, from }: RowToMigrate): Uint8Array {
+  const value = decodeValue(bytes);
   const row = `row ${JSON.stringify(key)} of ${definition.name}.${name}`;
   if (from > definition.version) {
     throw new Mistake(

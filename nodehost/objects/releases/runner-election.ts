@@ -16,9 +16,9 @@
  * it first records its release (release.ts).
  */
 
-import { pause } from "../../../shared/env/env.js";
+import { pause, type Random } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { FEATURE_LEVEL_MAX, shardSupports } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { shardSealedError } from "../../rsm/index.js";
 import { canRunInShardState } from "../guards/gate.js";
@@ -59,6 +59,10 @@ const LINGER_MS = 2_000;
  */
 export const WITHDRAW_VERSIONS_MAX_MS = LINGER_MS + INTERNAL_REQUEST_OPTIONS.timeoutMs;
 
+/** Each outcome with index values has a `RunnerElection.code`, which takes at most four bytes. */
+const CODE_MAX = 2 ** 28 - 1;
+const STAND_IN_CODE = 1;
+
 /** Decides whether this replica is the runner of its shard, and announces the replica's type versions in the log. */
 export class RunnerElection {
   readonly #replica: ReplicaPort;
@@ -72,6 +76,8 @@ export class RunnerElection {
    * with different code would otherwise overwrite each other's record forever.
    */
   #recordedTerm = -1;
+  /** The feature level at that time. A higher level records more. */
+  #recordedLevel = 0;
   #recording: Promise<unknown> | undefined;
   /** The replicas that take precedence over this replica as the runner. */
   #preferred: readonly number[] = [];
@@ -85,14 +91,31 @@ export class RunnerElection {
   #missed = new Map<number, number>();
   #nextRoundMs = 0;
   #isClosing = false;
+  readonly #random: Random;
+  #code: number | undefined;
 
-  constructor(replica: ReplicaPort) {
+  constructor(replica: ReplicaPort, random: Random) {
+    this.#random = random;
     this.#replica = replica;
     this.#job = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
   }
 
   get #own(): TypeVersions {
     return typeAndIndexVersionsOf(this.#replica.machine.definitions);
+  }
+
+  /**
+   * A number from 1 that stands for the code of this replica. It is random, because only their results show whether two
+   * processes have the same code: an index function may call any other function.
+   *
+   * All replicas that stand in for the leader share one number. Several of them run commands at the same time, and each
+   * would otherwise restart the scan of the other.
+   */
+  get code(): number {
+    if (this.#standsInFor.length > 0 && this.#standsInFor.includes(this.#replica.leader()?.leaderId ?? 0))
+      return STAND_IN_CODE;
+    this.#code ??= STAND_IN_CODE + 1 + this.#random.int(CODE_MAX - STAND_IN_CODE);
+    return this.#code;
   }
 
   /**
@@ -151,13 +174,13 @@ export class RunnerElection {
   /** Must be called after the object definitions were replaced. */
   redefine(): void {
     this.#recordedTerm = -1;
+    this.#code = undefined;
   }
 
   #mustRecord(term: number): boolean {
     const { machine } = this.#replica;
-    return (
-      term !== this.#recordedTerm && shardSupports(machine.level, "shapes") && canRunInShardState("upkeep", machine)
-    );
+    const isRecorded = term === this.#recordedTerm && machine.level === this.#recordedLevel;
+    return !isRecorded && !canRaiseFeatureLevel(this.#replica) && canRunInShardState("upkeep", machine);
   }
 
   /** True if this replica is the runner, or will be once it has caught up. */
@@ -173,7 +196,7 @@ export class RunnerElection {
     while (this.#mustRecord(term) && this.#isChosen() && term === this.#replica.leader()?.term) {
       this.#replica.checkReadable();
       const entry = encodeReleaseEntry(this.#replica.machine);
-      if (entry === undefined) this.#recordedTerm = term;
+      if (entry === undefined) [this.#recordedTerm, this.#recordedLevel] = [term, this.#replica.machine.level];
       else {
         // After a start, many calls catch up at the same time. They share one proposal.
         this.#recording ??= commitEntry(this.#replica, entry).finally(() => {

@@ -16,7 +16,14 @@ import {
 } from "../../../shared/objects/value.js";
 import { Mistake } from "../drafts/draft-node.js";
 import { requireSync } from "../runtime/require-sync.js";
-import { type Baseline, baselineOf, DELETED_FIELDS_KEY, listedDeletionsOf } from "../state/formats/shapes.js";
+import { hasField, isNested, keyOf, lacksField, parentIn } from "../state/formats/field-paths.js";
+import {
+  type Baseline,
+  baselineOf,
+  DELETED_FIELDS_KEY,
+  deletionsOf,
+  listedDeletionsOf,
+} from "../state/formats/shapes.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
 import { shallowCopy } from "../state/values/layered.js";
 
@@ -41,11 +48,15 @@ export function migratedStateOf(
   const runStep: StepRunner = (value, to, step) => {
     const encoded = baselines.findLast((baseline) => baseline.version < to)?.defaults;
     if (encoded === undefined || !isPlain(value)) return step(value);
-    const deleted = listed ?? baselineOf(baselines, from) ?? [];
+    const deleted = deletionsOf(listed, baselineOf(baselines, from) ?? []);
     const defaults = Object.entries(Object(decodeValue(encoded))).filter(
-      ([field]) => !Object.hasOwn(value, field) && !Object.hasOwn(state, field) && !deleted.includes(field),
+      ([field]) => lacksField(value, field) && !hasField(Object(state), field) && !deleted.includes(field),
     );
-    return runWithDefaults(step, { ...value }, defaults);
+    return runWithDefaults(
+      step,
+      defaults.some(([field]) => isNested(field)) ? copyValue(value) : { ...value },
+      defaults,
+    );
   };
   const old = copyValue(state);
   const migrated =
@@ -60,16 +71,21 @@ export function migratedStateOf(
  * name, as in `{ ...old }`, stays unstored, and so keeps following `initial`.
  */
 function runWithDefaults(step: (old: unknown) => unknown, old: PlainObject, defaults: [string, unknown][]): unknown {
-  for (const [field, fallback] of defaults) {
+  const places = defaults.map(([field, fallback]) => ({
+    parent: parentIn(old, field) ?? {},
+    key: keyOf(field),
+    fallback,
+  }));
+  for (const { parent, key, fallback } of places) {
     const set = (value: unknown): unknown => {
-      Reflect.defineProperty(old, field, { value, enumerable: true, writable: true, configurable: true });
+      Reflect.defineProperty(parent, key, { value, enumerable: true, writable: true, configurable: true });
       return value;
     };
-    Object.defineProperty(old, field, { configurable: true, get: () => set(fallback), set });
+    Object.defineProperty(parent, key, { configurable: true, get: () => set(fallback), set });
   }
   const migrated = step(old);
-  for (const [field] of defaults)
-    if (Object.getOwnPropertyDescriptor(old, field)?.enumerable === false) Reflect.deleteProperty(old, field);
+  for (const { parent, key } of places)
+    if (Object.getOwnPropertyDescriptor(parent, key)?.enumerable === false) Reflect.deleteProperty(parent, key);
   return migrated;
 }
 

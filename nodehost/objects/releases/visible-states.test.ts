@@ -12,7 +12,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { SplitShards, streamOf } from "../../../test/kit/split-shards.js";
 import { ReleaseCheck } from "../admin/release-check.js";
 import { readSnapshotInventory, readSnapshotObjects } from "../transfers/backup.js";
-import { initialChecksumOf } from "./initial-fields.js";
+import { InitialFields } from "./initial-fields.js";
 
 type State = Record<string, unknown>;
 
@@ -24,6 +24,7 @@ function accountOf(initial: () => State, parts: object = {}): ObjectDefinition {
         state[field] = value;
       },
       drop: ({ state }, field: string) => delete state[field],
+      edit: ({ state }, field: string, key: string) => delete Object(state[field])[key],
       peek: ({ state }, field: string) => state[field],
       refuse({ state }, field: string) {
         throw new Refusal("no", { value: state[field] });
@@ -85,13 +86,10 @@ test("a deleted field stays deleted, even if old code writes the object in betwe
   assert.deepEqual(shards.machine().find("account", "new")?.state, { balance: 1, limit: 100 });
 });
 
-test("the fields at the first run of level 11 are a baseline, and below that level nothing is recorded", async () => {
+test("the fields at the first recorded run are a baseline, also for objects from before the record", async () => {
   const shards = new ObjectShards([Limited]);
-  shards.level = 10;
-  await shards.call("a", "drop", ["limit"]);
-  assert.equal(shards.machine().shapes.number, 0);
-  assert.deepEqual(shards.machine().find("account", "a")?.state, { balance: 0 });
-  shards.level = FEATURE_LEVEL_MAX;
+  const records = [{ type: "account", key: "a", version: 1, state: { balance: 0 } }];
+  await importRecords(records, importTargetOf(shards.operate.bind(shards)));
   await shards.call("b", "drop", ["limit"]);
   await deploy(
     shards,
@@ -241,14 +239,10 @@ test("object check fails for a stored field that a release no longer finds", asy
   assert.deepEqual(await check(defineObject("cart", cart)), ["warning missing 2"]);
 });
 
-test("a filled id is stored by the command that reveals it, and until then only its readers fail", async () => {
+test("a filled id is stored by the command that reveals it", async () => {
   let ids = 0;
   const indexes = { id: (state: State) => String(state["id"]) };
   const shards = await released(accountOf(() => ({ balance: 0, id: ++ids }), { indexes }));
-  assert.equal(await shards.call("old", "get", ["balance"]), 5);
-  await assert.rejects(shards.call("old", "get", ["id"]), /state\.id is not stored in this object yet/);
-  await assert.rejects(shards.call("old", "all"), /state\.id is not stored in this object yet/);
-
   const peeked = await shards.call("old", "peek", ["id"]);
   const refused = await shards.call("other", "refuse", ["id"]).catch((refusal: Refusal) => Object(refusal.data).value);
   for (const [key, id] of [["old", peeked] as const, ["other", refused] as const]) {
@@ -257,23 +251,138 @@ test("a filled id is stored by the command that reveals it, and until then only 
   }
 });
 
-test("a time counts as made up, even if all calls after the start agree", async () => {
-  let now = 1;
-  const shards = await released(accountOf(() => ({ balance: 0, since: now })));
-  now = 2;
-  await assert.rejects(shards.call("old", "get", ["since"]), /state\.since is not stored/);
+test("a constant is not stored, even if it looks like a time and stands beside one", async () => {
+  const shards = new ObjectShards([accountOf(() => ({ balance: 0, since: Date.now() }))]);
+  const constants = { quota: 2 * 1024 ** 3, end: new Date("2030-01-01") };
+  await released(
+    accountOf(() => ({ balance: 0, since: Date.now(), ...constants })),
+    shards,
+  );
+  const { state } = shards.machine().find("account", "old") ?? assert.fail();
+  assert.deepEqual(await shards.call("old", "all"), { ...state, ...constants });
+  assert.deepEqual(Object.keys(shards.machine().find("account", "old")?.state ?? {}), ["balance", "since"]);
 });
 
-test("today's date counts as made up, and a fixed date does not", async () => {
-  const today = await released(accountOf(() => ({ balance: 0, limit: 1, since: new Date().toDateString() })));
-  await assert.rejects(today.call("old", "get", ["since"]), /state\.since is not stored/);
-  assert.equal(await today.call("old", "get", ["limit"]), 1);
-  const fixed = await released(accountOf(() => ({ balance: 0, since: new Date("2030-01-01") })));
-  assert.deepEqual(await fixed.call("old", "get", ["since"]), new Date("2030-01-01"));
+const Shallow = accountOf(() => ({ balance: 0, limits: { overdraft: 0, card: {} } }));
+const LIMITS = { overdraft: 0, card: { online: 7 }, daily: 100 };
+const Deep = accountOf(() => ({ balance: 0, limits: structuredClone(LIMITS) }));
+
+test("a nested field is filled in at any depth, unless a command has deleted it or replaced its parent", async () => {
+  const shards = await released(Deep, new ObjectShards([Shallow]));
+  assert.deepEqual(await shards.call("old", "get", ["limits"]), LIMITS);
+  await shards.call("other", "edit", ["limits", "daily"]);
+  for (const [key, limits] of [
+    ["replaced", { overdraft: 1 }],
+    ["none", null],
+  ] as const) {
+    await shards.call(key, "set", ["balance", 1]);
+    await shards.call(key, "set", ["limits", limits]);
+  }
+  const keys = ["old", "other", "replaced", "none"];
+  const limitsIn = (of: ObjectShards) => Array.fromAsync(keys, (key) => of.call(key, "get", ["limits"]));
+  const expected = [LIMITS, { overdraft: 0, card: { online: 7 } }, { overdraft: 1 }, null];
+  assert.deepEqual(await limitsIn(shards), expected);
+  await deploy(shards, Shallow);
+  for (const key of keys) await shards.call(key, "set", ["balance", 9]);
+  const exported = await all(exportShard(shards.operate.bind(shards), 1, undefined));
+  const fresh = new ObjectShards([Deep]);
+  await importRecords(exported, importTargetOf(fresh.operate.bind(fresh)));
+  await deploy(shards, Deep);
+  for (const one of [shards, fresh]) assert.deepEqual(await limitsIn(one), expected);
+});
+
+test("a nested key that was deleted below level 12 stays deleted, and only later fields are filled in", async () => {
+  const shards = new ObjectShards([Shallow]);
+  await shards.replay("deleted nested keys, level 11");
+  await deploy(
+    shards,
+    accountOf(() => ({ balance: 0, fee: 1, limits: { overdraft: 0, card: {} } })),
+  );
+  await shards.world.run(2_000);
+  await deploy(
+    shards,
+    accountOf(() => ({ balance: 0, fee: 1, limits: structuredClone(LIMITS) })),
+  );
+  const { overdraft: _, ...limits } = LIMITS;
+  for (const _ of ["filled", "stored"]) {
+    assert.deepEqual(await shards.call("whole", "all"), { balance: 5, fee: 1, limits: LIMITS });
+    assert.deepEqual(await shards.call("deleted", "all"), { balance: 5, fee: 1, limits });
+    assert.deepEqual(await shards.call("listed", "all"), { balance: 5, limits });
+    for (const key of ["whole", "deleted", "listed"])
+      for (const balance of [6, 5]) await shards.call(key, "set", ["balance", balance]);
+  }
+});
+
+test("a step sees a nested field that is not stored yet, and an import completes a state at any depth", async () => {
+  const shards = await released(Deep, new ObjectShards([Shallow]));
+  const records = [{ type: "account", key: "typed", state: { limits: { overdraft: 0 } } }];
+  await importRecords(records, importTargetOf(shards.operate.bind(shards)));
+  assert.deepEqual(await shards.call("typed", "get", ["limits"]), LIMITS);
+  await shards.world.run(100);
+  const migrate = { 2: ({ balance, limits }: State) => ({ balance, cents: Object(limits).daily * 100 }) };
+  await deploy(
+    shards,
+    accountOf(() => ({ balance: 0, cents: 0 }), { version: 2, migrate }),
+  );
+  assert.deepEqual(await shards.call("old", "all"), { balance: 5, cents: 10_000 });
+});
+
+test("a key that changes with the day is no field", async () => {
+  const daily = () => ({ balance: 0, visits: { [new Date().toDateString()]: 0 } });
+  const shards = await released(accountOf(daily), new ObjectShards([accountOf(() => ({ balance: 0, visits: {} }))]));
+  assert.deepEqual(await shards.call("old", "all"), { balance: 5, visits: {} });
+});
+
+test("a renamed field refuses old and new objects, until a step moves it or the drop is declared", async () => {
+  const initial = () => ({ cents: 0 });
+  const remedy = /account\.cents is new.*migrate step.*dropped: \{ fields: \["balance"\] \}/;
+  const migrate = { 2: ({ balance }: State) => ({ cents: balance }) };
+  for (const [level, next, expected] of [
+    [11, Plain, { balance: 5 }],
+    [12, Plain, { balance: 5 }],
+    [12, accountOf(initial, { version: 2, migrate }), { cents: 5 }],
+    [12, accountOf(initial, { dropped: { fields: ["balance"] } }), { balance: 5, cents: 0 }],
+  ] as const) {
+    const shards = await released(accountOf(initial), Object.assign(new ObjectShards([Plain]), { level }));
+    for (const _ of ["unrecorded", "recorded", "at level 12"]) {
+      await assert.rejects(shards.call("old", "all"), remedy);
+      for (const key of ["old", "new"]) await assert.rejects(shards.call(key, "set", ["cents", 1]), remedy);
+      shards.level = FEATURE_LEVEL_MAX;
+      await shards.world.run(2_000);
+    }
+    await deploy(shards, next);
+    assert.deepEqual(await shards.call("old", "all"), expected);
+    await shards.call("new", "set", ["note", 1]);
+  }
+});
+
+test("a nested field may be renamed too, and dropped covers what a field contains and is needed only once", async () => {
+  const initial = () => ({ balance: 0, caps: { overdraft: 0 } });
+  const shards = await released(
+    accountOf(() => ({ balance: 0, limits: { credit: 0, card: {} } })),
+    new ObjectShards([Shallow]),
+  );
+  await assert.rejects(shards.call("old", "all"), /account\.limits\.credit is new.*\["limits\.overdraft"\]/);
+  for (const parts of [{ dropped: { fields: ["limits"] } }, {}]) {
+    await deploy(shards, accountOf(initial, parts));
+    await shards.world.run(100);
+    assert.deepEqual(await shards.call("old", "get", ["caps"]), { overdraft: 0 });
+  }
+});
+
+test("removing a field needs no further step, and neither does adding one in the next release", async () => {
+  const shards = await released(Plain, new ObjectShards([Limited]));
+  assert.equal(await shards.call("old", "get", ["balance"]), 5);
+  await shards.world.run(100);
+  await deploy(
+    shards,
+    accountOf(() => ({ balance: 0, fee: 1 })),
+  );
+  assert.equal(await shards.call("old", "get", ["fee"]), 1);
 });
 
 test("the checksum of initial changes with its fields and defaults, but not with their order or made-up values", () => {
-  const of = (initial: () => State): number => initialChecksumOf(accountOf(initial));
+  const of = (initial: () => State): number => InitialFields.of(accountOf(initial)).checksum();
   const checksum = of(() => ({ a: 1, id: Math.random() }));
   assert.equal(
     of(() => ({ id: crypto.randomUUID(), a: 1 })),
@@ -327,14 +436,6 @@ test("a new keyspace with newer code fills in the fields that were added after a
     assert.deepEqual(await fresh.call("old", "all"), { balance: 5, limit: 100 });
     assert.deepEqual(await fresh.call("other", "all"), { limit: 100 });
   }
-
-  const older = new ObjectShards([Plain]);
-  older.level = 10;
-  await importRecords(exported, importTargetOf(older.operate.bind(older)));
-  assert.deepEqual(
-    await all(exportShard(older.operate.bind(older), 1, undefined)),
-    exported.map(({ deleted: _, ...record }) => record),
-  );
 });
 
 test("a field stays deleted when its object is imported into a keyspace that has added the field later", async () => {

@@ -1,11 +1,12 @@
 /**
  * The one place where a stored state becomes the state that the application sees, and the way back. A stored state is
- * migrated first. Then it gets those top-level fields of `initial` that did not exist when it was last written.
+ * migrated first. Then it gets those fields of `initial` that did not exist when it was last written.
  *
  * Invariants:
  * - A field that a command or `migrate` has deleted stays deleted. So do the fields of a baseline
  *   (state/formats/shapes.ts), because nobody knows why an object from before the record lacks them.
- * - No caller learns a filled value that is made up, such as an id or a time, unless the value gets stored.
+ * - A field that looks renamed (release.ts) never gets its default in the place of a stored value.
+ * - `isMadeUp` is true for every state that may be different the next time, such as one with a new id or the time.
  * - If nothing differs, the visible state is the stored state itself, and not a copy.
  */
 
@@ -14,41 +15,43 @@ import type { PlainObject, PlainObjectOrArray } from "../../../shared/objects/va
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { Mistake } from "../drafts/draft-node.js";
 import {
+  COVERS_NESTED,
+  dottedNameOf,
+  hasField,
+  isNested,
+  lacksField,
+  parentIn,
+  pathOf,
+  valueOfField,
+} from "../state/formats/field-paths.js";
+import {
   type Baseline,
   baselineOf,
-  DELETED_FIELDS_KEY,
+  deletionListOf,
+  deletionsOf,
   listedDeletionsOf,
+  type RecordedName,
   type ShardShapes,
+  withDeletionList,
 } from "../state/formats/shapes.js";
 import { applyChanges, Op } from "../state/formats/state-changes.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
-import { shallowCopy } from "../state/values/layered.js";
 import { InitialFields, initialStateOf } from "./initial-fields.js";
+import { MigrationObserver } from "./made-up.js";
+import { renamedFieldReason, SEARCHED_OBJECTS, type SearchedShard, suspectFieldsOf } from "./release.js";
 import { migratedStateOf } from "./state-migration.js";
-
-/**
- * Who gets a state, which decides what becomes of a filled value that is made up. A command gets the value, and stores
- * it. Code that only reads fails when it touches the field. For the feed, the field is left out.
- */
-export type StateUse = "command" | "read" | "feed";
 
 type Stored = Pick<StoredObject, "key" | "version" | "state">;
 
 const CACHE = new WeakMap<ShardShapes, WeakMap<ObjectDefinition, VisibleStates>>();
+const OBSERVERS = new WeakMap<ObjectDefinition, MigrationObserver>();
 
-/** Returns the state that code sees of an object. Throws what `initial` or `migrate` throws. */
-export function visibleStateOf(
-  stored: Stored | undefined,
-  definition: ObjectDefinition,
-  shapes: ShardShapes,
-  use: StateUse = "read",
-): PlainObjectOrArray {
-  return VisibleStates.of(definition, shapes).show(stored, use);
-}
+/** Refuses an object that stores a field which the release seems to have renamed. */
+export class RenamedField extends Mistake {}
 
 /** Describes a `migrate` that has left out a stored field. */
 export function omittedFieldReason(field: string): string {
-  const problem = `migrate leaves out the stored field "${field}", which initial still has`;
+  const problem = `migrate leaves out the stored field "${dottedNameOf(field)}", which initial still has`;
   return `${problem}: copy it, as in { ...old }, or set it to undefined if that is meant`;
 }
 
@@ -56,15 +59,25 @@ export function omittedFieldReason(field: string): string {
 export class VisibleStates {
   readonly #definition: ObjectDefinition;
   readonly #initial: InitialFields;
+  /** False while the shard's record is from level 11. Nested fields are then neither filled in nor listed as deleted. */
+  readonly #hasNested: boolean;
+  /** The fields of `initial` that count. */
+  readonly #names: readonly string[];
   readonly #baselines: readonly Baseline[];
   /** The baseline of the definition's own version. */
   readonly #baseline: readonly string[];
   /** The fields of `initial` that `#baseline` lacks. */
   readonly #added: readonly string[];
+  readonly #addsNested: boolean;
   /** True if `initial` has exactly the fields of `#baseline`. */
   readonly #isBaseline: boolean;
-  /** The states that commands have received with a made-up value. */
-  #madeUp: WeakSet<object> | undefined;
+  readonly #suspects: readonly RecordedName[];
+  /** The result of the search in `checkCanCreate`. */
+  #renamed: { readonly reason: string | undefined } | undefined;
+  /** The results of `show` that have a made-up value. */
+  readonly #madeUp = new WeakSet<object>();
+  /** The stored states for which `migrate` has made up nothing, so that further reads need to run it only once. */
+  readonly #repeatable = new WeakSet<object>();
 
   static of(definition: ObjectDefinition, shapes: ShardShapes): VisibleStates {
     const cached = CACHE.get(shapes)?.get(definition);
@@ -75,36 +88,95 @@ export class VisibleStates {
   }
 
   private constructor(definition: ObjectDefinition, shapes: ShardShapes) {
+    const { baselines: recorded = [], fieldNames } = shapes.types.get(definition.name) ?? {};
     this.#definition = definition;
     this.#initial = InitialFields.of(definition);
-    const { names } = this.#initial;
-    const recorded = shapes.types.get(definition.name)?.baselines ?? [];
+    // An import may come before the first record, and must not lose what it knows about nested fields.
+    this.#hasNested = fieldNames !== undefined || recorded.length === 0;
+    const names = this.#initial.names.filter((name) => this.#hasNested || !isNested(name));
+    this.#names = names;
     this.#baselines = recorded.length > 0 ? recorded : [{ version: definition.version, fields: names }];
     const baseline = this.#baselineOf(definition.version);
     const known = new Set(baseline);
     this.#baseline = baseline;
     this.#added = names.filter((name) => !known.has(name));
+    this.#addsNested = this.#added.some(isNested);
     this.#isBaseline = this.#added.length === 0 && baseline.length === names.length;
+    this.#suspects = suspectFieldsOf(definition, shapes);
   }
 
-  /** Returns the state that code sees: the initial state if the object does not exist. */
-  show(stored: Stored | undefined, use: StateUse): PlainObjectOrArray {
+  /**
+   * Returns the state that code sees: the initial state if the object does not exist. Throws what `initial` or `migrate`
+   * throws. Ask `isMadeUp` before anything from the state reaches a caller.
+   */
+  show(stored: Stored | undefined): PlainObjectOrArray {
     if (stored === undefined) return initialStateOf(this.#definition);
     const { state, version } = stored;
-    if (Array.isArray(state)) return migratedStateOf(stored, this.#definition, this.#baselines);
+    if (Array.isArray(state)) return this.#migrated(stored);
     const listed = listedDeletionsOf(state);
-    if (listed === undefined && version === this.#definition.version && hasAll(state, this.#added)) return state;
-    const migrated = migratedStateOf(stored, this.#definition, this.#baselines);
+    if (listed === undefined && version === this.#definition.version && !lacksAny(state, this.#added)) return state;
+    const migrated = this.#migrated(stored);
     if (Array.isArray(migrated)) return migrated;
-    const deleted = listed ?? this.#baselineOf(version);
-    const missing = this.#initial.names.filter((name) => {
-      if (ownValueOf(migrated, name) !== undefined) return false;
-      if (Object.hasOwn(state, name)) return !Object.hasOwn(migrated, name) && this.#hasReturned(name, stored);
+    const deleted = deletionsOf(listed, this.#baselineOf(version));
+    const missing = this.#names.filter((name) => {
+      if (valueOfField(migrated, name) !== undefined || parentIn(migrated, name) === undefined) return false;
+      if (hasField(state, name)) return !hasField(migrated, name) && this.#hasReturned(name, stored);
       if (deleted.includes(name)) return false;
-      if (Object.hasOwn(migrated, name)) this.#checkIsCopied(name, stored);
+      if (hasField(migrated, name)) this.#checkIsCopied(name, stored);
       return true;
     });
-    return missing.length === 0 ? migrated : this.#filled(migrated, missing, use);
+    if (missing.length === 0) return migrated;
+    const renamed = this.#renamedIn(migrated, missing);
+    if (renamed !== undefined) throw new RenamedField(renamed);
+    const filled = this.#initial.fill(migrated, missing);
+    if (this.#madeUp.has(migrated) || missing.some((name) => this.#initial.madeUp.has(name))) this.#madeUp.add(filled);
+    return filled;
+  }
+
+  /** True if `show` has made up a value of this state of an existing object, so that the state must be stored. */
+  isMadeUp(state: PlainObjectOrArray): boolean {
+    return this.#madeUp.has(state);
+  }
+
+  #migrated(stored: Stored): PlainObjectOrArray {
+    const definition = this.#definition;
+    const { state, version } = stored;
+    if (version === definition.version || definition.migrate === undefined || this.#repeatable.has(state))
+      return migratedStateOf(stored, definition, this.#baselines);
+    const observer = OBSERVERS.getOrInsertComputed(definition, () => new MigrationObserver());
+    const { value, isMadeUp } = observer.run(version, () => migratedStateOf(stored, definition, this.#baselines));
+    if (isMadeUp) this.#madeUp.add(value);
+    else this.#repeatable.add(state);
+    return value;
+  }
+
+  /** Returns the reason if one of the fields `missing` may replace a field that the state has. */
+  #renamedIn(state: PlainObject, missing: readonly string[]): string | undefined {
+    for (const { name, replaces } of this.#suspects) {
+      const old = missing.includes(name) ? replaces.find((one) => valueOfField(state, one) !== undefined) : undefined;
+      if (old !== undefined) return renamedFieldReason(this.#definition.name, name, old);
+    }
+    return undefined;
+  }
+
+  /**
+   * Throws if one of the first objects of the type is refused for a renamed field. A new object would have the new name
+   * under the old version, so both a rollback and the step that converts the others would lose its value.
+   */
+  checkCanCreate(shard: SearchedShard): void {
+    if (this.#suspects.length === 0) return;
+    const { name: type, version } = this.#definition;
+    const reasonOf = (key: string): string | undefined => {
+      const stored = shard.find(type, key);
+      const state = stored?.version === version ? stored.state : [];
+      if (Array.isArray(state)) return undefined;
+      return this.#renamedIn(
+        state,
+        this.#added.filter((name) => lacksField(state, name)),
+      );
+    };
+    this.#renamed ??= { reason: shard.keys(type, undefined, SEARCHED_OBJECTS).values().map(reasonOf).find(Boolean) };
+    if (this.#renamed.reason !== undefined) throw new RenamedField(this.#renamed.reason);
   }
 
   /**
@@ -114,7 +186,7 @@ export class VisibleStates {
   #hasReturned(name: string, { version, state }: Stored): boolean {
     const later = this.#baselines.filter((one) => one.version > version && one.version <= this.#definition.version);
     if (later.some(({ fields }) => !fields.includes(name))) return true;
-    if (this.#baselineOf(version).includes(name) || Object(state)[name] === undefined) return false;
+    if (this.#baselineOf(version).includes(name) || valueOfField(Object(state), name) === undefined) return false;
     throw new Mistake(`${this.#definition.name}: ${omittedFieldReason(name)}`);
   }
 
@@ -123,17 +195,11 @@ export class VisibleStates {
    * field, because a default would hide a misspelled name.
    */
   #checkIsCopied(name: string, { key, version, state }: Stored): void {
-    const fallback = this.#initial.defaults[name];
-    if (fallback === undefined) return;
-    const probe = { key, version, state: { ...state, [name]: fallback } };
-    if (Object(migratedStateOf(probe, this.#definition, this.#baselines))[name] !== undefined) return;
-    const problem = `${this.#definition.name}.migrate sets state${formatPropertyPath([name])} to undefined`;
+    if (valueOfField(this.#initial.defaults, name) === undefined) return;
+    const probe = { key, version, state: this.#initial.fill(Object(state), [name]) };
+    if (valueOfField(Object(migratedStateOf(probe, this.#definition, this.#baselines)), name) !== undefined) return;
+    const problem = `${this.#definition.name}.migrate sets state${formatPropertyPath(pathOf(name))} to undefined`;
     throw new Mistake(`${problem}: correct the name that it reads, or give the value a default with ??`);
-  }
-
-  /** True if `show` has made up a value of this state, so that a command must store the state before it answers. */
-  hasMadeUpValue(state: PlainObjectOrArray): boolean {
-    return this.#madeUp?.has(state) === true;
   }
 
   /**
@@ -142,9 +208,7 @@ export class VisibleStates {
    */
   toStored(state: PlainObjectOrArray, before: Stored | undefined): PlainObjectOrArray {
     if (Array.isArray(state) || (before === undefined && this.#isBaseline)) return state;
-    const lacks = (name: string): boolean => !Object.hasOwn(state, name);
-    const deleted = new Set([...this.#initial.names, ...this.#deletedIn(before)].filter(lacks));
-    return withDeletions(state, deleted, this.#baseline.filter(lacks));
+    return this.#withDeletions(state, [...this.#names, ...this.#deletedIn(before)], this.#baseline);
   }
 
   /**
@@ -152,11 +216,15 @@ export class VisibleStates {
    * changes of `before`.
    */
   needsList(state: PlainObjectOrArray, changes: Uint8Array | undefined, before: Stored | undefined): boolean {
-    // Most commands delete nothing, which shows without applying their changes.
+    // Most commands delete nothing, which shows without applying their changes. But an assignment can delete a nested
+    // field, by replacing the object that contains it.
     const mayDelete =
-      this.#added.length > 0 && changes !== undefined && (changes.includes(Op.Delete) || changes.includes(Op.Remove));
+      this.#added.length > 0 &&
+      changes !== undefined &&
+      (this.#addsNested || changes.includes(Op.Delete) || changes.includes(Op.Remove));
     if (before === undefined || (!mayDelete && before.version === this.#definition.version)) return false;
     const next = changes === undefined ? state : applyChanges(state, changes);
+    if (before.version === this.#definition.version && !lacksAny(Object(next), this.#added)) return false;
     return this.toStored(next, before) !== next;
   }
 
@@ -166,58 +234,35 @@ export class VisibleStates {
    */
   toImported(state: PlainObject, version: number, deleted: readonly string[]): PlainObject {
     if (listedDeletionsOf(state) !== undefined) return state;
-    const lacks = (name: string): boolean => !Object.hasOwn(state, name);
-    return withDeletions(state, new Set(deleted.filter(lacks)), this.#baselineOf(version).filter(lacks));
+    const baseline = this.#baselineOf(version);
+    return this.#withDeletions(state, deletionsOf(deleted, baseline), baseline);
+  }
+
+  /** Gives a state its own list of deleted fields, unless they are those that the shard assumes anyway. */
+  #withDeletions(state: PlainObject, deleted: readonly string[], baseline: readonly string[]): PlainObject {
+    const list = deletionListOf(state, deleted, this.#hasNested);
+    const assumed = baseline.filter((name) => lacksField(state, name));
+    const count = list.length - Number(list.includes(COVERS_NESTED));
+    return count === assumed.length && assumed.every((name) => list.includes(name))
+      ? state
+      : withDeletionList(state, list);
   }
 
   #deletedIn(stored: Stored | undefined): readonly string[] {
     if (stored === undefined) return [];
     const { state, version } = stored;
     if (Array.isArray(state)) return [];
-    const deleted = listedDeletionsOf(state) ?? this.#baselineOf(version);
+    const deleted = deletionsOf(listedDeletionsOf(state), this.#baselineOf(version));
     // A field that `migrate` has dropped is forgotten, or else every migrated object would need a list.
-    return version === this.#definition.version ? deleted : deleted.filter((name) => !Object.hasOwn(state, name));
+    return version === this.#definition.version ? deleted : deleted.filter((name) => lacksField(state, name));
   }
 
   #baselineOf(version: number): readonly string[] {
     return baselineOf(this.#baselines, version) ?? [];
   }
-
-  #filled(migrated: PlainObject, missing: readonly string[], use: StateUse): PlainObject {
-    const { values, varying } = this.#initial.sample();
-    const state = shallowCopy(migrated);
-    for (const name of missing) {
-      if (!Object.hasOwn(values, name)) continue;
-      if (!varying.has(name)) state[name] = values[name];
-      else if (use === "command") {
-        state[name] = values[name];
-        this.#madeUp ??= new WeakSet();
-        this.#madeUp.add(state);
-      } else if (use === "read") {
-        Object.defineProperty(state, name, { enumerable: true, configurable: true, get: () => this.#refuse(name) });
-      }
-    }
-    return state;
-  }
-
-  #refuse(field: string): never {
-    const what = `${this.#definition.name}: state${formatPropertyPath([field])} is not stored in this object yet`;
-    const why = "and initial gives it another value each time";
-    throw new Mistake(`${what}, ${why}: call any command of the object first, or give the field a constant default`);
-  }
 }
 
-/** Gives a state its own list of deleted fields, unless they are those that the shard assumes anyway. */
-function withDeletions(state: PlainObject, deleted: ReadonlySet<string>, assumed: readonly string[]): PlainObject {
-  if (assumed.length === deleted.size && assumed.every((name) => deleted.has(name))) return state;
-  return Object.assign(shallowCopy(state), { [DELETED_FIELDS_KEY]: [...deleted] });
-}
-
-function hasAll(state: PlainObject, names: readonly string[]): boolean {
-  for (const name of names) if (!Object.hasOwn(state, name)) return false;
-  return true;
-}
-
-function ownValueOf(state: PlainObject, name: string): unknown {
-  return Object.hasOwn(state, name) ? state[name] : undefined;
+function lacksAny(state: PlainObject, names: readonly string[]): boolean {
+  for (const name of names) if (lacksField(state, name)) return true;
+  return false;
 }

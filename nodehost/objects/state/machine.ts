@@ -471,6 +471,7 @@ export abstract class BaseObjectMachine {
     IndexScan: { needs: "indexScans", apply: (m, r, kind) => m.#data.indexSets.fill(readIndexBuildPage(r, kind)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
     ChangeLog: { needs: "changeLog", isUpkeep: true, apply: (m, r) => m.#setChangeLog(r) },
+    Fingerprints: { needs: "feedFingerprints", isUpkeep: true, apply: (m, r) => m.#data.fingerprints.apply(r) },
     Shapes: { needs: "shapes", isUpkeep: true, apply: (m, r) => m.#recordShapes(readShapes(r)) },
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },

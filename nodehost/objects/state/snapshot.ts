@@ -28,6 +28,7 @@
  * - 5 once it has taken part in a split
  * - 6 while its change log is on
  * - 7 once it has recorded a release
+ * - 8 once that record has nested fields. The layout of the head is that of format 7
  *
  * After a split, a child's first snapshot is written before the number of frames in each section is known. Its head has
  * `UNKNOWN_FRAME_COUNT` for each section, and an empty frame ends each section.
@@ -154,7 +155,7 @@ export type SnapshotHeadWithCounts = SnapshotHead & Readonly<Record<SnapshotSect
 /** Returns the snapshot format version with which this state is written. */
 export function snapshotFormatVersionOf(head: SnapshotHeadWithCounts): number {
   const { level, rows, givenUp, split, changeLog, shapes } = head;
-  if (shapes.number > 0) return 7;
+  if (shapes.number > 0) return shapes.types.values().some(({ fieldNames }) => fieldNames !== undefined) ? 8 : 7;
   if (changeLog !== undefined) return 6;
   if (split.splitId > 0) return 5;
   if (givenUp.length > 0) return 4;
@@ -187,7 +188,7 @@ export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts):
 /** Reads a snapshot's head, including the number of frames in each section. */
 export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
   const version = r.u8();
-  if (version < 1 || version > 7) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
+  if (version < 1 || version > 8) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
     index: r.varint(),
     timeMs: r.varint(),

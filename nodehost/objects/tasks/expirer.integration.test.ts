@@ -202,7 +202,7 @@ test("every kind of read waits for the object or leaves it out, and a waiting ca
   const answers: unknown[] = [];
   const calls = ["a", "z"].map((key) => ({ shardId: 1, type: "trial", key, name: "user", args: encodeValue([], "") }));
   const lookUp: CallBatch["lookUp"] = async (queries, find) => {
-    for (const query of queries) answers.push([query.position, unwrapAnswer(find(query))]);
+    for (const query of queries) answers.push([query.position, unwrapAnswer(find(query) ?? assert.fail())]);
   };
   const fail = (_: number, error: unknown) => void answers.push(error);
   shards.replica().calls.callAll({ shardId: 1, calls, timeoutMs: 20_000, lookUp, fail, answer: fail });

@@ -195,12 +195,3 @@ test("a full list counts the timers that it discards, until an operator clears i
   await shards.operate(1, "amend", { action: "dropGivenUp", type: "account", dryRun: false });
   assert.deepEqual(await counts(), [undefined, undefined, 0]);
 });
-
-test("below feature level 11, a refusal stores nothing that version 0.10 could not read", async () => {
-  const shards = new ObjectShards([Account]);
-  shards.level = 10;
-  await shards.call("bob", "freeze", [true]);
-  await shards.call("ann", "pay", ["bob", 1]);
-  await shards.world.run(5_000);
-  assert.deepEqual([shards.machine().tasks.all.size, shards.machine().givenUp.stored], [0, []]);
-});

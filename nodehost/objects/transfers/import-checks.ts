@@ -63,7 +63,7 @@ export function checkImportedKinds(
 
 /** Throws if the state, or one of its top-level fields, is a plain container of another kind than in `initial`. */
 function checkContainers(definition: ObjectDefinition, { type, key, version, state }: StoredObject): void {
-  const initial = initialStateAtLoadOf(definition).state;
+  const initial = initialStateAtLoadOf(definition);
   const refuse = (problem: string): never => {
     const next = `convert it, or add "version":${version} to the record if that is meant`;
     throw invalidArgument(`the state of ${type} ${JSON.stringify(key)} ${problem}: ${next}`);

@@ -39,9 +39,10 @@ import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../commands/app-inv
 import { checkAlarmTime } from "../commands/context.js";
 import { checkCanStillRunInShardState } from "../guards/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
-import { indexDeclarationOf, withIndexCode } from "../releases/declarations.js";
+import { indexDeclarationOf } from "../releases/declarations.js";
 import { InitialFields } from "../releases/initial-fields.js";
-import { VisibleStates, visibleStateOf } from "../releases/visible-states.js";
+import { unstoredReason } from "../releases/unstored-values.js";
+import { VisibleStates } from "../releases/visible-states.js";
 import {
   countAwaitedReplies,
   countTimers,
@@ -55,6 +56,7 @@ import {
   encodeSweepRowsEntry,
   INDEX_FAILURE_MARKER,
 } from "../state/formats/data-changes.js";
+import { lacksField } from "../state/formats/field-paths.js";
 import { encodeOutcomesEntry, type Outcome, StateChangeKind } from "../state/formats/outcome.js";
 import { listedDeletionsOf } from "../state/formats/shapes.js";
 import { encodedContentOf, StoredObject } from "../state/formats/stored-object.js";
@@ -81,6 +83,7 @@ interface Request {
   readonly replica: ReplicaPort;
   readonly machine: BaseObjectMachine;
   readonly application: AppInvoker;
+  readonly election: { readonly code: number };
   readonly call: ObjectCall;
   readonly options: CallOptions;
 }
@@ -305,7 +308,7 @@ interface ImportedState {
   readonly bytes: Uint8Array;
 }
 
-/** Adds the top-level fields of `initial` that the state lacks, unless it lists them as deleted. */
+/** Adds the fields of `initial` that the state lacks, unless it lists them as deleted. */
 function withInitialFields(
   given: ImportedState,
   definition: ObjectDefinition,
@@ -315,11 +318,11 @@ function withInitialFields(
   const fields = InitialFields.of(definition);
   const content = fields.areAllIn(given.bytes) ? undefined : decodeValue(given.bytes);
   if (!isPlain(content)) return given;
-  const { values } = fields.sample();
   const deleted = listedDeletionsOf(content) ?? deletedFieldsOf(record) ?? [];
-  for (const name of fields.names)
-    if (!Object.hasOwn(content, name) && !deleted.includes(name)) content[name] = values[name];
-  return { content, bytes: encodeWith(content, `${what}: state`, EXACT_ENCODING) };
+  const missing = fields.names.filter((name) => lacksField(content, name) && !deleted.includes(name));
+  if (missing.length === 0) return given;
+  const filled = fields.fill(content, missing);
+  return { content: filled, bytes: encodeWith(filled, `${what}: state`, EXACT_ENCODING) };
 }
 
 function deletedFieldsOf({ deleted }: PlainObject): string[] | undefined {
@@ -366,7 +369,7 @@ function importedStateOf(given: unknown, what: string): ImportedState {
  * is imported, and left out of the index as it was there.
  */
 function dataOf(
-  { replica: { machine }, application }: Request,
+  { replica: { machine }, application, election }: Request,
   definition: ObjectDefinition,
   stored: StoredObject,
   record: PlainObject,
@@ -377,13 +380,21 @@ function dataOf(
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
   const declaration = indexDeclarationOf(definition);
-  const state = () => visibleStateOf(stored, definition, machine.shapes);
-  const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
+  const { unstored } = application;
+  const state = () => unstored.stateOf(stored, definition, machine.shapes);
+  const { value: values, isMadeUp } = unstored.collect(() =>
+    application.indexValues(definition, { key, state, reports: true }, declaration.names),
+  );
+  if (isMadeUp) {
+    // No code has the number 0, so a scan starts, for which `find` waits. The scan stores the object and indexes it.
+    const markers = values.map(() => INDEX_FAILURE_MARKER + unstoredReason([stored]));
+    return { isReset: true, collections, indexed: { ...declaration, values: markers, code: 0 } };
+  }
   const reason = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(INDEX_FAILURE_MARKER.length);
   if (reason !== undefined && record["version"] === undefined) {
     throw invalidArgument(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
   }
-  return { isReset: true, collections, indexed: withIndexCode({ ...declaration, values }, definition, machine.level) };
+  return { isReset: true, collections, indexed: { ...declaration, values, code: election.code } };
 }
 
 /**

@@ -15,6 +15,7 @@ import { indexValueOf, type Release, type ReleaseModel, TYPE, type View } from "
 export const FAILURES = [
   "a command of a refused object",
   "a query of a refused object",
+  "a query of a renamed field",
   "find in an index that throws",
   "find in an index that not all hosts have alike",
 ] as const;
@@ -47,6 +48,15 @@ export class ReleaseChecks {
     for (const name of new Set(this.#releases.flatMap(({ indexes }) => Object.keys(indexes))))
       await this.#find(subject, name);
     for (const key of KEYS) await this.#query(subject, key);
+  }
+
+  /** A release that renames a field without a step refuses every object that it could otherwise serve. */
+  async renamed(subject: Subject): Promise<void> {
+    for (const key of this.#model.objects.keys()) {
+      if (this.#releases.some((release) => this.#model.isTooNew(key, release))) continue;
+      await assert.rejects(subject.view(key), { code: "DL_ERR_COMMAND_FAILED", message: /looks like a rename/ });
+      this.#count("a query of a renamed field");
+    }
   }
 
   async #query(subject: Subject, key: string): Promise<void> {
@@ -126,10 +136,12 @@ export class ReleaseChecks {
   }
 
   #viewsIn({ objects }: Mirror): Map<string, View> {
-    const views = [...objects].map(([name, { fields, rows }]) => {
-      const notes = [...rows].sort(([a], [b]) => a.length - b.length || (a < b ? -1 : 1)).map(([, row]) => row.value);
-      return [name.slice(TYPE.length + 1), { state: fields.state, notes } as View] as const;
-    });
+    const views = [...objects]
+      .filter(([name]) => name.startsWith(TYPE))
+      .map(([name, { fields, rows }]) => {
+        const notes = [...rows].sort(([a], [b]) => a.length - b.length || (a < b ? -1 : 1)).map(([, row]) => row.value);
+        return [name.slice(TYPE.length + 1), { state: fields.state, notes } as View] as const;
+      });
     this.#checkKeys(views.map(([key]) => key));
     return new Map(views);
   }

@@ -1,18 +1,20 @@
 /**
  * One seeded sequence of releases on three simulated hosts, with commands before, during and after each. Most releases
  * roll from host to host, so old and new code run together. Each run also splits a shard, and restores a backup under
- * another release. Odd seeds keep their objects on disk.
+ * another release, and under one that renames a field by mistake. Odd seeds keep their objects on disk.
  *
- * Invariants, besides those of release-checks.ts:
- * - A minified build never makes `find` wait.
+ * Invariants, besides those of release-checks.ts and release-tickets.ts:
+ * - A build with the same behaviour, such as a minified one, never makes `find` wait or the feed deliver again.
  * - While old and new code run together and no leader changes, the scans of indexes come to an end.
  * - An import of the export gives the same answers in a new keyspace.
  * - A reader of the feed never has to start again, and one that only waits learns of a release.
  */
+
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
+import { feedFormatOf } from "../../../nodehost/objects/feed/feed-formats.js";
 import { typeAndIndexVersionsOf } from "../../../nodehost/objects/releases/declarations.js";
-import { encodeValue, type ObjectAnswer, type ObjectCall } from "../../../nodehost/objects.js";
+import { encodeValue, type ObjectAnswer, type ObjectCall, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
 import { isShardSplitError } from "../../../shared/client/objects/successors.js";
@@ -40,6 +42,7 @@ import {
   ReleaseModel,
   TYPE,
 } from "./release-model.js";
+import { TICKET, TICKET_KEYS, TicketLedger, type TicketView, ticketOf } from "./release-tickets.js";
 import { type Backup, backUp, restoreShards } from "./sim-backups.js";
 import { LATE_MS, SimObjects } from "./sim-objects.js";
 import { mayRepeat, type Range, shardIn } from "./sim-registry.js";
@@ -47,10 +50,10 @@ import { SimSplits } from "./sim-splits.js";
 
 const HOSTS = [0, 1, 2];
 const RELEASES = 8;
-const OPS = ["set", "set", "set", "raise", "raise", "drop", "note", "note", "remove"] as const;
+const OPS = ["set", "set", "set", "raise", "raise", "drop", "reset", "note", "note", "remove"] as const;
 const NAMES = ["ann", "Ann", "Bo", "Cy"];
 /** Migrations and rollbacks meet everything else, so they are drawn more often. */
-const DRAWN: readonly Change[] = [...CHANGES, "migrate", "roll back", "add a field"];
+const DRAWN: readonly Change[] = [...CHANGES, "migrate", "migrate", "roll back", "roll back", "add a field"];
 /** Longer than a shard waits for a replica with old code that has crashed. */
 const WAIT_MS = 10_000;
 
@@ -64,7 +67,7 @@ export interface ReleaseRunResult {
 export async function releaseRun(seed: number): Promise<ReleaseRunResult> {
   const running = HOSTS.map(() => FIRST_RELEASE);
   const splits = new SimSplits();
-  const objects = await SimObjects.open(seed, ({ number }) => definitionOf(running[number] ?? FIRST_RELEASE), {
+  const objects = await SimObjects.open(seed, ({ number }) => moduleOf(running[number] ?? FIRST_RELEASE), {
     storage: seed % 2 === 1 ? "disk" : "memory",
     keyspace: splits.attach,
   });
@@ -72,6 +75,10 @@ export async function releaseRun(seed: number): Promise<ReleaseRunResult> {
   const problem = await run.run().catch((error: unknown) => error);
   const fatal = objects.cluster.machines.flatMap(({ fatal }) => fatal);
   return { problem: fatal[0] ?? problem, log: run.log, changes: run.changes, failures: run.failures };
+}
+
+function moduleOf(release: Release): ObjectDefinition[] {
+  return [definitionOf(release), ticketOf(release)];
 }
 
 class Run {
@@ -87,6 +94,7 @@ class Run {
   #releases = [FIRST_RELEASE];
   readonly #history = [FIRST_RELEASE];
   readonly #model = new ReleaseModel();
+  readonly #tickets = new TicketLedger();
   /** The readers that start a loop for each check. */
   readonly #readers = [false, true].map((asRecords) => ({ asRecords, mirror: new Mirror(), cursors: [] as string[] }));
   /** The mirror of a reader that stays in one loop. */
@@ -135,6 +143,7 @@ class Run {
     this.changes.push(change);
     this.#note(`${change}: ${JSON.stringify(release)}`);
     this.#releases = [old, release];
+    const formats = this.#feedFormats();
     const first = this.#random.int(HOSTS.length);
     const order = HOSTS.map((at) => (first + at) % HOSTS.length);
     const groups = this.#random.int(4) === 0 ? [order] : order.map((number) => [number]);
@@ -155,8 +164,19 @@ class Run {
     await this.#check(change !== "minify");
     await this.#objects.pause(1_500);
     this.#checks().mirror(this.#live);
+    this.#tickets.mirror(this.#live);
+    if (change === "minify") assert.deepEqual(this.#feedFormats(), formats, "the feed delivers nothing again");
     await this.#edit(this.#random.int(12));
     await this.#check(false);
+  }
+
+  /** The format of each key's type, on the replica that has applied the most. */
+  #feedFormats(): number[] {
+    return KEYS.flatMap((key) => {
+      const machines = this.#objects.machines([shardIn(this.#splits.registry.ranges, key)]);
+      const latest = machines.reduce((a, b) => (a.index >= b.index ? a : b));
+      return [TYPE, TICKET].map((type) => feedFormatOf(latest, type));
+    });
   }
 
   async #split(): Promise<void> {
@@ -213,7 +233,40 @@ class Run {
         if (!isRefused || !isOpError(error) || error.code !== "DL_ERR_INVALID_OPERATION") throw error;
         this.failures.push("a command of a refused object");
       }
+      if (random.int(2) === 0) await this.#editTicket(pick(random, TICKET_KEYS), random.int(4) === 0 ? "end" : "add");
     }
+  }
+
+  async #editTicket(key: string, name: "add" | "end"): Promise<void> {
+    try {
+      await this.#command({ ...this.#objects.callOf(key, name, []), type: TICKET });
+      this.#note(`${name} ${key}`);
+      this.#tickets.onCommand(key, name);
+    } catch (error) {
+      this.#checkIsRolledBack(error, "DL_ERR_INVALID_OPERATION");
+    }
+  }
+
+  /** Rethrows the error, unless it has this code and a host may run an older version than a ticket has. */
+  #checkIsRolledBack(error: unknown, code: string): void {
+    const highest = Math.max(...this.#history.map(({ version }) => version));
+    if (Object(error).code !== code || this.#releases.every(({ version }) => version === highest)) throw error;
+  }
+
+  /** Reads the tickets in a random order of readers, so that each of them is sometimes the first to meet a value. */
+  async #checkTickets(rounds: RetrySchedule): Promise<void> {
+    const subject = subjectOf((call) => this.#send(call), this.#splits.registry.ranges, rounds, TICKET);
+    const find = async () => this.#tickets.find(await subject.find("all"));
+    const isRolling = this.#releases.length > 1;
+    this.#tickets.forgetAnswers();
+    if (!isRolling && this.#random.int(2) === 0) await find();
+    for (const key of TICKET_KEYS) {
+      const view = await subject.view(key).catch((error: unknown) => this.#checkIsRolledBack(error, "DL_ERR_VERSION"));
+      const release = this.#releases.find(({ id }) => id === Object(view).id);
+      if (release !== undefined) this.#tickets.query(key, view as TicketView, release);
+    }
+    if (isRolling) this.#tickets.forgetAnswers();
+    else await find();
   }
 
   /** A split shard forwards calls. If it leaves the outcome unknown, a late delivery may still run under newer code. */
@@ -239,13 +292,15 @@ class Run {
       for (let ms = 0; ms < waitMs; ms += 100) yield await objects.pause(100);
     }
     await checks.calls(subjectOf((call) => this.#send(call), this.#splits.registry.ranges, rounds));
+    await this.#checkTickets(rounds);
     checks.export(await all(exportShards(this.#operate, this.#shardIds, TYPE)));
     for (const { asRecords, mirror, cursors } of this.#readers) {
       const reader = new FeedReader(this.#feedAccess(), { after: cursors.at(-1) }, asRecords);
       cursors.push(...(await mirror.catchUp(reader.batches())));
       if (asRecords) checks.archive(mirror);
-      else checks.mirror(mirror);
+      else for (const one of [checks, this.#tickets]) one.mirror(mirror);
     }
+    this.#tickets.export(await all(exportShards(this.#operate, this.#shardIds, TICKET)));
   }
 
   async #checkScansEnd(): Promise<void> {
@@ -283,13 +338,17 @@ class Run {
     while (backup === undefined) backup = await this.#objects.cluster.world.until(backUp(this.#objects, registry));
     const release = pick(this.#random, this.#history);
     this.#note(`restore under release ${release.id}`);
-    const { copy, ranges } = await restoreShards(backup, () => [definitionOf(release)]);
-    const subject = subjectOf(
-      (call) => copy.replica(call.shardId).calls.call(call, {}),
-      ranges,
-      () => [],
-    );
-    await copy.world.until(this.#checks([release]).calls(subject));
+    const [current = FIRST_RELEASE] = this.#releases;
+    for (const one of [release, { ...current, label: 99 }]) {
+      const { copy, ranges } = await restoreShards(backup, () => moduleOf(one));
+      const subject = subjectOf(
+        (call) => copy.replica(call.shardId).calls.call(call, {}),
+        ranges,
+        () => [],
+      );
+      const checks = this.#checks([one]);
+      await copy.world.until(one === release ? checks.calls(subject) : checks.renamed(subject));
+    }
   }
 
   async #follow(): Promise<never> {
@@ -339,6 +398,7 @@ function subjectOf(
   send: (call: ObjectCall) => Promise<ObjectAnswer>,
   ranges: readonly Range[],
   rounds: RetrySchedule,
+  type = TYPE,
 ): Subject {
   const operate = createShardOperationCaller(send);
   const asks = ranges.map(
@@ -348,7 +408,7 @@ function subjectOf(
   );
   const args = encodeValue([], "arguments");
   return {
-    view: (key) => send({ shardId: shardIn(ranges, key), type: TYPE, key, name: "view", args }).then(unwrapAnswer),
-    find: (index) => all(findAcrossShards(asks, { type: TYPE, index, rounds })),
+    view: (key) => send({ shardId: shardIn(ranges, key), type, key, name: "view", args }).then(unwrapAnswer),
+    find: (index) => all(findAcrossShards(asks, { type, index, rounds })),
   };
 }

@@ -43,16 +43,17 @@ export class SimBatch implements CallBatch {
 
   async lookUp<Query extends BatchCallRef>(
     queries: Iterable<Query>,
-    find: (query: Query) => ObjectAnswer,
+    find: (query: Query) => ObjectAnswer | undefined,
   ): Promise<void> {
     for (const query of queries) {
       const { position } = query;
-      const caller = this.#end(position);
+      let answer: ObjectAnswer | undefined;
       try {
-        caller.resolve(find(query));
+        answer = find(query);
       } catch (error) {
-        caller.reject(error);
+        this.fail(position, error);
       }
+      if (answer !== undefined) this.#end(position).resolve(answer);
     }
   }
 

@@ -64,14 +64,11 @@ export interface IndexDeclaration {
    * explicit version, and is always undefined below feature level 4.
    */
   readonly versions?: readonly number[] | undefined;
-  /**
-   * From feature level 11 on, a checksum of the code that computes the values (`indexCodeOf` in
-   * releases/declarations.ts).
-   */
+  /** From feature level 11 on, identifies the code that computes the values (`RunnerElection.code`). */
   readonly code?: number | undefined;
 }
 
-/** An index declaration, with a checksum of the source code of each index function. */
+/** An index declaration. Only entries of version 0.11 and earlier have checksums of the index functions' source code. */
 export interface IndexDeclareEntry extends IndexDeclaration {
   readonly type: string;
   readonly checksums: readonly number[];

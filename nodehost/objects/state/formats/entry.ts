@@ -41,6 +41,7 @@
  *   shapes     (40) replaces the record of the application's releases: shapes.ts
  *   revive     (44) runs refused tasks again: given-up-effects.ts
  *   forgetKeys (45) removes the oldest idempotency keys: remembered-keys.ts
+ *   fingerprints (50) notes what readers of the change feed have got from `migrate`: feed-fingerprints.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../../shared/codec/bytes.js";
@@ -93,6 +94,7 @@ export const EntryKind = {
   Shapes: 40,
   Revive: 44,
   ForgetKeys: 45,
+  Fingerprints: 50,
 } as const;
 
 /** The kinds of entries that consist of the outcomes of commands (outcome.ts). */

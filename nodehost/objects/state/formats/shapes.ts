@@ -1,21 +1,32 @@
 /**
- * What a shard records about the releases of the application that it has run, from feature level 11 on: the top-level
- * fields of each type's `initial`, and the names of types and collections. The record is part of the replicated state.
+ * What a shard records about the releases of the application that it has run, from feature level 11 on: the fields of
+ * each type's `initial` (field-paths.ts), and the names of types and collections. It is part of the replicated state.
  * releases/release.ts compares the running code with it, and releases/visible-states.ts fills in fields by it.
  *
  *   shapes  varint number; varint count, types
- *   type    name; texts `fields`; varint count, a base for each version; varint count, a name for each collection
+ *   type    name; texts `fields`; varint count, a base for each version; varint count, a name for each collection;
+ *           with flag 2 in its name: varint count, a name for each field
  *   base    varint version, texts `fields`, u8 flags (1: `hasStep`, 2: `defaults` follow), bytes `defaults`
- *   name    text, u8 1 if `isDefined`, texts `replaces`
+ *   name    text, u8 flags (1: `isDefined`, 2: `fieldNames` follow), texts `replaces`
  *   texts   varint count, each a text
+ *
+ * A type has `fieldNames`, and nested fields in all its lists, from the first release that defines it at level 12.
  *
  * The log entry `shapes` holds a whole record, and applies only if its number follows that of the shard's record.
  *
- * Invariant: the fields of a baseline never change once they are recorded.
+ * Invariant: the fields of a baseline never change once they are recorded, except that it gets its nested fields once.
  */
-import type { PlainObject, PlainObjectOrArray, ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
+
+import {
+  isPlain,
+  type PlainObject,
+  type PlainObjectOrArray,
+  type ValueReader,
+  type ValueWriter,
+} from "../../../../shared/objects/value.js";
 import { shallowCopy } from "../values/layered.js";
 import { beginEntry, EntryKind } from "./entry.js";
+import { COVERS_NESTED, isNested, lacksField } from "./field-paths.js";
 import type { StoredObject } from "./stored-object.js";
 
 /** The name of a type or of a collection that some release has defined. */
@@ -27,7 +38,7 @@ export interface RecordedName {
   readonly replaces: readonly string[];
 }
 
-/** The top-level fields that `initial` had when a version of the type first ran. */
+/** The fields that `initial` had when a version of the type first ran. */
 export interface Baseline {
   readonly version: number;
   readonly fields: readonly string[];
@@ -39,8 +50,10 @@ export interface Baseline {
 
 /** What a shard has recorded about one type. */
 export interface TypeShape extends RecordedName {
-  /** The top-level fields of `initial` in the latest release that defines the type. */
+  /** The fields of `initial` in the latest release that defines the type. */
   readonly fields: readonly string[];
+  /** The fields of all releases. Absent below feature level 12. */
+  readonly fieldNames?: readonly RecordedName[] | undefined;
   /** Ascending by version. Empty if no release has defined the type since the record began. */
   readonly baselines: readonly Baseline[];
   readonly collections: readonly RecordedName[];
@@ -55,6 +68,8 @@ export interface ShardShapes {
 
 const HAS_STEP = 1;
 const HAS_DEFAULTS = 2;
+const IS_DEFINED = 1;
+const HAS_FIELD_NAMES = 2;
 
 export const NO_SHAPES: ShardShapes = { number: 0, types: new Map() };
 
@@ -80,6 +95,25 @@ export function baselineOf(baselines: readonly Baseline[], version: number): rea
 }
 
 /**
+ * Returns the fields that a stored state lacks on purpose, if it lacks them. `baseline` is from `baselineOf`. Nobody
+ * knows why a state whose list is from level 11 lacks a nested field of the baseline, so that field stays absent.
+ */
+export function deletionsOf(listed: readonly string[] | undefined, baseline: readonly string[]): readonly string[] {
+  if (listed === undefined) return baseline;
+  return listed.includes(COVERS_NESTED) ? listed : [...listed, ...baseline.filter(isNested)];
+}
+
+/** Returns the list of those fields among `deleted` that the state lacks. */
+export function deletionListOf(state: PlainObject, deleted: Iterable<string>, coversNested: boolean): string[] {
+  const lacking = [...new Set(deleted)].filter((field) => field !== COVERS_NESTED && lacksField(state, field));
+  return coversNested && Object.values(state).some(isPlain) ? [...lacking, COVERS_NESTED] : lacking;
+}
+
+export function withDeletionList(state: PlainObject, list: readonly string[]): PlainObject {
+  return Object.assign(shallowCopy(state), { [DELETED_FIELDS_KEY]: list });
+}
+
+/**
  * Returns the stored state for an export or an archive. The state may be imported into a keyspace with other baselines,
  * so a state that still awaits a field gets its own list of deleted fields.
  */
@@ -87,10 +121,10 @@ export function exportedStateOf({ type, version, state }: StoredObject, shapes: 
   const shape = shapes.types.get(type);
   const baseline = shape && baselineOf(shape.baselines, version);
   if (shape === undefined || baseline === undefined || Array.isArray(state)) return state;
-  const lacks = (field: string): boolean => !Object.hasOwn(state, field);
-  const awaitsField = shape.fields.some((field) => lacks(field) && !baseline.includes(field));
-  if (!awaitsField || listedDeletionsOf(state) !== undefined) return state;
-  return Object.assign(shallowCopy(state), { [DELETED_FIELDS_KEY]: baseline.filter(lacks) });
+  const listed = listedDeletionsOf(state);
+  const awaitsField = shape.fields.some((field) => lacksField(state, field) && !baseline.includes(field));
+  if (listed === undefined && !awaitsField) return state;
+  return withDeletionList(state, deletionListOf(state, deletionsOf(listed, baseline), shape.fieldNames !== undefined));
 }
 
 /**
@@ -102,9 +136,10 @@ export function exportedDeletionsOf(
   state: PlainObjectOrArray,
   shapes: ShardShapes,
 ): { readonly deleted?: readonly string[] } {
-  const baseline = baselineOf(shapes.types.get(type)?.baselines ?? [], version);
+  const { baselines = [], fieldNames } = shapes.types.get(type) ?? {};
+  const baseline = baselineOf(baselines, version);
   if (baseline === undefined || Array.isArray(state) || listedDeletionsOf(state) !== undefined) return {};
-  return { deleted: baseline.filter((field) => !Object.hasOwn(state, field)) };
+  return { deleted: deletionListOf(state, baseline, fieldNames !== undefined) };
 }
 
 export function encodeShapesEntry(shapes: ShardShapes): Uint8Array {
@@ -114,22 +149,25 @@ export function encodeShapesEntry(shapes: ShardShapes): Uint8Array {
 export function writeShapes(w: ValueWriter, { number, types }: ShardShapes): ValueWriter {
   w.varint(number).varint(types.size);
   for (const type of types.values()) {
-    writeTexts(writeName(w, type), type.fields).varint(type.baselines.length);
-    for (const baseline of type.baselines) writeBaseline(w, baseline);
-    w.varint(type.collections.length);
-    for (const collection of type.collections) writeName(w, collection);
+    const { fields, baselines, collections, fieldNames } = type;
+    writeTexts(writeName(w, type, fieldNames ? HAS_FIELD_NAMES : 0), fields).varint(baselines.length);
+    for (const baseline of baselines) writeBaseline(w, baseline);
+    for (const names of fieldNames ? [collections, fieldNames] : [collections]) {
+      w.varint(names.length);
+      for (const name of names) writeName(w, name);
+    }
   }
   return w;
 }
 
 export function readShapes(r: ValueReader): ShardShapes {
   const number = r.varint();
-  const types = r.items(() => ({
-    ...readName(r),
-    fields: readTexts(r),
-    baselines: r.items(readBaseline),
-    collections: r.items(readName),
-  }));
+  const readNames = (): RecordedName[] => r.items(() => readName(r)[0]);
+  const types = r.items((): TypeShape => {
+    const [name, flags] = readName(r);
+    const type = { ...name, fields: readTexts(r), baselines: r.items(readBaseline), collections: readNames() };
+    return flags & HAS_FIELD_NAMES ? { ...type, fieldNames: readNames() } : type;
+  });
   return { number, types: new Map(types.map((type) => [type.name, type])) };
 }
 
@@ -145,12 +183,13 @@ function readBaseline(r: ValueReader): Baseline {
   return { version, fields, hasStep: (flags & HAS_STEP) !== 0, defaults };
 }
 
-function writeName(w: ValueWriter, { name, isDefined, replaces }: RecordedName): ValueWriter {
-  return writeTexts(w.text(name).u8(Number(isDefined)), replaces);
+function writeName(w: ValueWriter, { name, isDefined, replaces }: RecordedName, flags = 0): ValueWriter {
+  return writeTexts(w.text(name).u8(flags | (isDefined ? IS_DEFINED : 0)), replaces);
 }
 
-function readName(r: ValueReader): RecordedName {
-  return { name: r.text(), isDefined: r.u8() === 1, replaces: readTexts(r) };
+function readName(r: ValueReader): [name: RecordedName, flags: number] {
+  const [name, flags] = [r.text(), r.u8()];
+  return [{ name, isDefined: (flags & IS_DEFINED) !== 0, replaces: readTexts(r) }, flags];
 }
 
 function writeTexts(w: ValueWriter, texts: readonly string[]): ValueWriter {

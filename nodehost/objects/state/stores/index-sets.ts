@@ -36,7 +36,7 @@ const ENTRIES = "entries";
  * Why an index is being scanned, from the weakest reason to the strongest. These strings are stored.
  * - "upgrade": the shard has reached feature level 11, and the code is unchanged. The index stays ready whatever the
  *   scan corrects, and `find` does not fail for the objects that the scan leaves out.
- * - "code": the code has another text, which may still compute the same values.
+ * - "code": another process runs the shard, and may still compute the same values.
  * - "version": the type has another version, so `migrate` may have changed any state.
  */
 const SCAN_REASONS = ["upgrade", "code", "version"] as const;
@@ -50,7 +50,7 @@ export interface StoredIndex {
   readonly isPlain: boolean;
   /** The common prefix of the keys of this index's entries. */
   readonly start: string;
-  /** Checksum of the source code of the index function; 0 until a replica has declared it. */
+  /** Checksum of the index function's source code, if version 0.11 or earlier has declared the index, and otherwise 0. */
   readonly checksum: number;
   /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;

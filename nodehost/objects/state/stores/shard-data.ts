@@ -24,6 +24,7 @@
  * - While a type has indexes, every object that changes gets its index entries in the same step. The other objects get
  *   their index entries from the index build (the "fill").
  */
+
 import {
   advanceAppendCounter,
   decodeIndexValue,
@@ -60,6 +61,7 @@ import {
   withRowVersion,
 } from "../formats/stored-object.js";
 import { CHANGE_LOG_PREFIX, type ChangeLog } from "./change-log.js";
+import { FeedFingerprints } from "./feed-fingerprints.js";
 import { ImportRows } from "./import-rows.js";
 import { IndexSets, type IndexSetsDeps, type StoredIndex } from "./index-sets.js";
 import { LegacyIndexes } from "./legacy-indexes.js";
@@ -140,6 +142,7 @@ export class ShardData {
   readonly imports: ImportRows;
   readonly keys: RememberedKeys;
   readonly overflow: OverflowCounts;
+  readonly fingerprints: FeedFingerprints;
   readonly indexSets: IndexSets;
   readonly legacyIndexes: LegacyIndexes;
   readonly versionCounts: VersionCounts;
@@ -162,6 +165,7 @@ export class ShardData {
     this.imports = new ImportRows(tables.rows);
     this.keys = new RememberedKeys(tables.rows, () => listener.onMaintenanceDue());
     this.overflow = new OverflowCounts(tables.rows);
+    this.fingerprints = new FeedFingerprints(tables.rows);
     this.#listener = listener;
     this.versionCounts = new VersionCounts(tables.objects, tables.rows);
     const owner: IndexSetsDeps = {
