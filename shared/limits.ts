@@ -164,7 +164,7 @@ export const LIMITS = {
    * An LMDB environment may have to be checked before it is opened, for example after a crash. That check runs on a
    * copy if possible. An environment larger than this is always checked in place.
    */
-  lmdbCopyBytesMax: 256 * 1024 * 1024,
+  lmdbCopyBytesMax: 16 * 1024 * 1024,
   /** Default time between two checks of all data of a host. */
   dataCheckIntervalMs: 7 * 24 * 3_600_000,
   /** The lowest value that may be configured for the time between two data checks. */

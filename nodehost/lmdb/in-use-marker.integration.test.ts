@@ -109,7 +109,7 @@ test("the periodic check finds an old record with a valid checksum, also under w
   await Promise.all([assert.rejects(checked, { code: "DL_ERR_LOGDB_CORRUPT", message: /or changed/ }), write()]);
 });
 
-test("the check before opening is logged, and verifies pages and checksums with one child", async (t) => {
+test("the check before opening is logged, and verifies a large file in place with one child", async (t) => {
   const directory = await crashed(Array(18).fill("x".repeat(1_000_000)));
   writeFileSync(join(directory, "in-use"), "");
   const children: ChildProcess[] = [];
@@ -120,7 +120,10 @@ test("the check before opening is logged, and verifies pages and checksums with 
   const table = await KvDiskTable.open(directory, { ...LATER, env: { logger, now: () => 0 } });
   await table.close();
   assert.ok(!table.isUnchecked);
-  assert.equal(children.length, 1);
+  assert.deepEqual(
+    children.map(({ spawnargs }) => spawnargs.slice(2)),
+    [[directory, "abort"]],
+  );
   assert.equal(logger.warn.mock.callCount(), 1);
 
   const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
