@@ -339,6 +339,8 @@ const ERROR_REASONS = [
   "wasSplit",
   /** The call would wait in the queue of its shard for longer than its timeout allows. */
   "overloaded",
+  /** The replica is catching up or being checked after its start, and another replica is ready for the read. */
+  "unready",
 ] as const;
 
 /** Distinguishes errors with the same code that callers must handle differently. @internal */

@@ -8,7 +8,7 @@ import type { ShownState } from "../../shared/text/state-levels.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
-import { applyTroubleText, type ShardLoad } from "../../shared/types/replica-report.js";
+import { applyTroubleText, type ShardLoad, unreadyText } from "../../shared/types/replica-report.js";
 import {
   describeTenant,
   findReplacementThatSealed,
@@ -377,7 +377,13 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
     const applied = info?.applied ?? 0;
     const replica = { replicaId, hostId, role: PROTO_ROLE_VALUES[role], isLeader, applied, running, fault, version };
     const appliedAgeMs = info === undefined ? 0 : appliedAgeMsOf(view, hostId);
-    return { ...replica, ...(appliedAgeMs > 0 && { appliedAgeMs }), ...(copy && { copy }) };
+    const unready = running ? unreadyText(info) : "";
+    return {
+      ...replica,
+      ...(unready !== "" && { unready }),
+      ...(appliedAgeMs > 0 && { appliedAgeMs }),
+      ...(copy && { copy }),
+    };
   });
   return {
     shardId,

@@ -1,7 +1,7 @@
 /**
  * If a shard has no local replica, its proposals, reads and session calls are forwarded to a host that has a replica,
  * so that clients need no routing. The masters' registry says which hosts have one. Without the registry, the caller
- * gets this host's own error.
+ * gets this host's own error. Reads are also forwarded while the local replica is not ready to serve them.
  *
  * A call of an object is different: it is forwarded only to the host that the caller names. An object's command can
  * crash the host that runs it, so trying one host after another could crash them all. To prevent that, the caller
@@ -31,7 +31,7 @@ import {
 } from "../../shared/client/port.js";
 import type { Metrics } from "../../shared/env/env.js";
 import { REAL_CLIENT_ENV } from "../../shared/env/plain-env.js";
-import { isOpError, OpError } from "../../shared/errors.js";
+import { hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { DEPLOYMENT_METADATA_KEY, type OutgoingAnswer, type OutgoingForwardRequest } from "../../shared/wire/index.js";
@@ -220,6 +220,7 @@ export class CallForwarder {
  */
 function isLocalRefusal(refusal: unknown): boolean {
   if (!isOpError(refusal) || !canRetryOnAnotherHost(refusal)) return false;
+  if (hasErrorReason(refusal, "unready")) return true;
   return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";
 }
 

@@ -162,9 +162,7 @@ export class LocalCalls {
   async read(request: ReadRequestOnWire, limit: GrpcCallContext): Promise<ReadReply> {
     const { consistency, timeoutMs, maxAgeMs } = request;
     const shardId = request.shardId ?? 0;
-    const options = maxAgeMs
-      ? { maxAgeMs, ...toRemoteCallOptions(timeoutMs, limit) }
-      : toRemoteCallOptions(timeoutMs, limit);
+    const options = { maxAgeMs: maxAgeMs || 0, anyReplica: true, ...toRemoteCallOptions(timeoutMs, limit) };
     const query = request.query ?? NOTHING;
     const cold = this.#host.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;

@@ -157,7 +157,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   watchReadiness(hasNetwork?: () => boolean): Readiness {
     const { engine, logDb, env } = this.parts;
     const failures = this.#services?.startFailures;
-    return new Readiness({ engine, logDb, env, calls: this.calls, failures, hasNetwork });
+    return new Readiness({ engine, logDb, env, failures, hasNetwork });
   }
 
   /**

@@ -1,7 +1,7 @@
 /**
  * Decides when a host or master that has just opened is ready. Being ready means that a rolling restart may stop the
- * next process. A process is ready when two conditions hold: each replica with data here runs and has caught up once,
- * and messages pass to and from the process's peers.
+ * next process. A process is ready when two conditions hold: each replica with data here runs and is ready to serve
+ * (engine/leadership/unready-replicas.ts), and messages pass to and from the process's peers.
  *
  * A replica without a leader cannot catch up. There are two cases. If its shard has lost the quorum, the host must not
  * wait, because that would block every rollout. If this host is cut off from the leader, the host must wait, because
@@ -13,18 +13,12 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { memberAddressOf } from "../../shared/types/membership.js";
 import { isQuorum } from "../../shared/types/quorum.js";
-import type { ShardCalls } from "../api/requests/shard-calls.js";
 import type { Engine, PeerConnectionState, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 
 const CHECK_MS = 100;
 /** With more pending replicas than this, checks are proportionally less frequent. */
 const REPLICAS_PER_CHECK = 1_000;
-/**
- * Maximum number of concurrent reads that test whether a replica has caught up. A read wakes its quiesced shard, and
- * thousands at once would stall the host for long enough to cause elections.
- */
-const READS_MAX = 256;
 /**
  * The minimum time to wait for a leader, in election timeouts. An election begins within two timeouts, and the third
  * leaves time for it to finish.
@@ -44,7 +38,6 @@ export interface HostReadinessOptions {
   readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy" | "isSuperseded" | "reachability">;
   readonly logDb: Pick<LogDb, "list" | "state">;
   readonly env: Pick<Env, "now" | "timers" | "logger">;
-  readonly calls: Pick<ShardCalls, "read">;
   /** Why the replica of a shard could not be started. */
   readonly failures: ReadonlyMap<ShardId, string> | undefined;
   /** Returns true only if there is evidence that this host's network works. Default: always true. */
@@ -57,7 +50,6 @@ interface Pending {
   readonly replicaId: ReplicaId;
   /** When the replica was first seen running, or last had contact with a leader. Undefined until it runs. */
   contactMs: TimeMs | undefined;
-  isReading: boolean;
 }
 
 /** Tracks whether a host that has just opened is ready, and why not. */
@@ -73,14 +65,13 @@ export class Readiness {
   readonly #timer: TimerHandle;
   #onReady = (): void => {};
   #why = "";
-  #reads = 0;
   #skippedChecks = 0;
 
   constructor(options: HostReadinessOptions) {
     this.#options = options;
     this.#sinceMs = options.env.now();
     for (const { shardId, replicaId } of options.logDb.list().present) {
-      this.#pending.add({ shardId, replicaId, contactMs: undefined, isReading: false });
+      this.#pending.add({ shardId, replicaId, contactMs: undefined });
     }
     this.whenReady = new Promise((resolve) => {
       this.#onReady = resolve;
@@ -184,18 +175,18 @@ export class Readiness {
     const knowsLeader = replica.serving && replica.raft.leaderId !== 0;
     for (const peer of votingPeers(replica)) this.#peers.add(peer);
     pending.contactMs = Math.max(pending.contactMs ?? nowMs, replica.leaderContactMs(nowMs));
-    // A replica quiesces only when it has its leader's whole log. So a quiesced replica that has applied all committed
-    // entries has caught up, and its shard need not be woken by a read to test that.
-    const isIdle = replica.raft.quiesced && replica.rsm.applied >= replica.raft.commit;
-    if (knowsLeader && (isIdle || replica.config.isWitness)) {
+    // An unchecked replica holds up the host only while checked voters serve in its place. Otherwise a sole replica, or
+    // a crash of all hosts, would leave clients without a ready host for the whole check.
+    const isBehind =
+      replica.isCatchingUp || (replica.rsm.appliedTerm !== replica.raft.term && !replica.config.isWitness);
+    if (knowsLeader && !isBehind && !replica.defersReads) {
       this.#pending.delete(pending);
       return "";
     }
-    if (knowsLeader && !pending.isReading && this.#reads < READS_MAX) this.#read(pending);
     const leaderlessMs = nowMs - pending.contactMs;
     const isOverdue = leaderlessMs > LEADERLESS_TIMEOUTS * replica.electionTimeoutMs;
     if (isOverdue && leaderlessMs > this.#leaderWaitMs(replica, isIsolated)) return "";
-    return knowsLeader ? "is catching up" : "is looking for its leader";
+    return knowsLeader ? `is ${replica.whyUnready || "catching up"}` : "is looking for its leader";
   }
 
   /**
@@ -235,20 +226,6 @@ export class Readiness {
   #isOneWay(peer: Target): boolean {
     const state = this.#options.engine.reachability.stateOf(peer);
     return state === "outboundOnly" || state === "inboundOnly";
-  }
-
-  /**
-   * Tests with a read index whether the replica has caught up. The request completes when the replica has applied
-   * everything that the leader had committed.
-   */
-  #read(pending: Pending): void {
-    pending.isReading = true;
-    this.#reads += 1;
-    this.#options.calls.read(pending.shardId, { readsSealed: true }).onSettled(({ code }) => {
-      pending.isReading = false;
-      this.#reads -= 1;
-      if (code === "completed") this.#pending.delete(pending);
-    });
   }
 }
 

@@ -50,9 +50,11 @@ export interface ClusterInfo {
   /** Set while the replica refuses writes for lack of disk or memory. */
   readonly refusal?: WriteRefusal | undefined;
   /**
-   * Set after a crash, until the replica's data on disk has been checked. Until then, the replica leads only if no
-   * voter with checked data can.
+   * Set from the replica's start until it has caught up with its shard once. Until then, the replica leads and answers
+   * remote reads only if no ready voter can.
    */
+  readonly catchingUp?: boolean | undefined;
+  /** Set after a crash, until the replica's data on disk has been checked. It has the same effect as `catchingUp`. */
   readonly unchecked?: boolean | undefined;
   /**
    * Set for ten minutes on a former leader, if a program has made it transfer the leadership of `term` to this replica
@@ -66,6 +68,11 @@ export interface ClusterInfo {
   readonly leaderRunFailures?: number | undefined;
   /** The replica's periods without a leader in the last hour, oldest first. Only in reports to masters. */
   readonly leaderGaps?: readonly LeaderGap[] | undefined;
+}
+
+/** Completes "the replica is …" for a replica that is not ready to serve. Empty if it is ready. */
+export function unreadyText({ catchingUp, unchecked }: Pick<ClusterInfo, "catchingUp" | "unchecked">): string {
+  return catchingUp === true ? "catching up" : unchecked === true ? "being checked after a crash" : "";
 }
 
 /** A period in which a replica had no contact with a leader. Times count from the start of its host, like `uptimeMs`. */

@@ -57,6 +57,7 @@ export function hasSameUnchecksummedFields(was: ClusterInfo, row: ClusterInfo): 
   return (
     was.trouble?.kind === row.trouble?.kind &&
     was.trouble?.servesOn === row.trouble?.servesOn &&
+    was.catchingUp === row.catchingUp &&
     was.unchecked === row.unchecked &&
     was.chosenLeaderId === row.chosenLeaderId &&
     was.leaderRunFailures === row.leaderRunFailures &&

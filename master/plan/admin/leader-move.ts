@@ -54,10 +54,9 @@ export function validateLeaderTransfer(view: PlanView, shardId: ShardId, hostId:
       `replica ${replicaId} on ${hostId} cannot become the leader: ${leaderTransferObstacleText(why)}`,
     );
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
-  // After a crash, a replica is "unchecked" until the integrity of its data has been checked. That check may finish at
-  // any moment, so warn instead of rejecting the request.
-  const warning = `warning: replica ${replicaId} is not checked yet after a crash, and gives the leadership away until it is`;
-  return { replicaId, leads: false, lines: target.unchecked === true ? [line, warning] : [line] };
+  // The replica may become ready at any moment, so warn instead of rejecting the request.
+  const warning = `warning: replica ${replicaId} is ${target.unready}, and gives the leadership away until it is ready`;
+  return { replicaId, leads: false, lines: target.unready ? [line, warning] : [line] };
 }
 
 /** The reason why the member may not lead; undefined if it may. */

@@ -36,7 +36,7 @@ test("the first concern that forbids a transfer is reported, and lesser concerns
   const [healthy = assert.fail()] = facts.voters;
   assert.equal(findConcernBarringMemberAsLeader(ctx, facts, healthy, "evacuate"), undefined);
 
-  const unchecked = { ...healthy, unchecked: true };
+  const unchecked = { ...healthy, unready: "being checked after a crash" };
   assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "balance"), "unchecked");
   assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "evacuate"), undefined);
   assert.equal(
@@ -60,7 +60,7 @@ test("an operator may choose an unchecked replica as the leader, and is warned",
   assert.doesNotMatch(validateLeaderTransfer(world.view(), 1, hostId).lines.join(), /warning/);
   Object.assign(world.hosts.get(hostId)?.replica(1, replicaId) ?? assert.fail(), { unchecked: true });
   world.step();
-  assert.match(validateLeaderTransfer(world.view(), 1, hostId).lines.join(), /warning: replica \d+ is not checked yet/);
+  assert.match(validateLeaderTransfer(world.view(), 1, hostId).lines.join(), /warning: replica \d+ is being checked/);
 });
 
 test("a leader without NATS never hands over to a full disk, and rarely to an unchecked replica", () => {

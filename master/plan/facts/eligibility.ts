@@ -64,7 +64,7 @@ const CONCERNS = Object.keys(LEADER_ELIGIBILITY) as readonly LeaderConcern[];
 /** A member is a last choice for the leadership if its `leaderCandidatePenalty` is at least this. */
 export const LAST_CHOICE_LEADER_PENALTY = 2;
 
-type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unchecked" | "progress">;
+type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unready" | "progress">;
 type CandidateShard = Pick<ShardFacts, "leader">;
 
 /**
@@ -147,7 +147,7 @@ function applies(ctx: PlanContext, concern: LeaderConcern, { leader }: Candidate
     case "applyTrouble":
       return member.trouble !== undefined;
     case "unchecked":
-      return member.unchecked === true;
+      return (member.unready ?? "") !== "";
     case "behind":
       return member.progress !== undefined;
     default:

@@ -14,6 +14,7 @@
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../../shared/types/replica-report.js";
+import { unreadyText } from "../../../shared/types/replica-report.js";
 import { type Operation, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import { isNotApplyingOrServing, type MemberCondition } from "../pass/member-condition.js";
@@ -68,11 +69,8 @@ export interface MemberFacts {
   readonly applied: number;
   /** Set while the member runs, but does not apply entries in time or has damaged data (repair/stalled.ts). */
   readonly trouble: ApplyTrouble | undefined;
-  /**
-   * True while the member's data awaits its integrity check after a crash. Until then the member refuses the
-   * leadership, as long as a voter with checked data can lead.
-   */
-  readonly unchecked?: boolean | undefined;
+  /** Why the member refuses the leadership while a ready voter can lead (`unreadyText`). Empty if it is ready. */
+  readonly unready?: string | undefined;
   readonly fault: string;
   /** Why the member makes no progress: its host is isolated, or a reason that the replica itself reports. */
   readonly waiting: string;
@@ -185,7 +183,7 @@ function describeCondition(scope: MemberFactsInput, evidence: MemberEvidence, ro
     match: (isLeader ? scope.leader?.info.commit : seenByLeader?.match) ?? 0,
     applied: info?.applied ?? 0,
     trouble: isRunning(condition) ? troubleOf(info, scope.leader) : undefined,
-    unchecked: info?.unchecked,
+    unready: info && unreadyText(info),
     fault: info?.fault ?? "",
     waiting: scope.ctx.whyIsolated(hostId) || (info?.waiting ?? ""),
   };

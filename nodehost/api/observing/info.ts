@@ -94,6 +94,7 @@ export function collectReplicaInfo(replica: Replica, nowMs: TimeMs, options: Sha
     fault: replica.fault,
     waiting: replica.waiting,
     stateHash: hash === undefined ? "" : `${replica.rsm.applied}:${hash}`,
+    ...(replica.working && replica.isCatchingUp && { catchingUp: true }),
     ...(replica.rsm.isUnchecked === true && { unchecked: true }),
     ...(chosenLeaderId !== undefined && { chosenLeaderId }),
     ...(replica.leaderRunFailures > 0 && { leaderRunFailures: replica.leaderRunFailures }),

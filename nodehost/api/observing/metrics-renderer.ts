@@ -51,6 +51,8 @@ export class MetricsRenderer {
     this.#set("drumline_replicas_stalled", "Replicas that run, but are stalled, slow or stuck", troubled);
     const damaged = sum(({ rsm }) => Number(rsm.damage !== undefined));
     this.#set("drumline_replicas_damaged", "Replicas whose state machines have damaged data", damaged);
+    const catchingUp = sum(({ working, isCatchingUp }) => Number(working && isCatchingUp));
+    this.#set("drumline_replicas_catching_up", "Replicas that have not caught up since their start", catchingUp);
     const unchecked = sum(({ rsm }) => Number(rsm.isUnchecked === true));
     this.#set(
       "drumline_replicas_unchecked",

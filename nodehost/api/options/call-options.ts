@@ -26,6 +26,11 @@ export interface ReadOptions extends CallOptions {
    * acknowledged before the read.
    */
   readonly maxAgeMs?: number;
+  /**
+   * True if the caller can get this answer from any replica. A replica that is not ready then refuses the read while
+   * another voter is ready. @internal
+   */
+  readonly anyReplica?: boolean;
 }
 
 /** Options of a proposal. */
@@ -54,7 +59,11 @@ export const HOST_CALL_OPTIONS = new OptionTable<CallOptions & { lookUp?: unknow
   lookUp: internal(ANY),
 });
 /** Checks `ReadOptions`. */
-export const READ_OPTIONS = new OptionTable<ReadOptions>({ ...HOST_CALL_OPTIONS.rules, maxAgeMs: NUMBER });
+export const READ_OPTIONS = new OptionTable<ReadOptions>({
+  ...HOST_CALL_OPTIONS.rules,
+  maxAgeMs: NUMBER,
+  anyReplica: internal(BOOLEAN),
+});
 /** Checks `ProposalOptions`. */
 export const PROPOSAL_OPTIONS = new OptionTable<ProposalOptions>({
   ...HOST_CALL_OPTIONS.rules,

@@ -255,8 +255,9 @@ export class ShardCalls {
     const replica = this.#find(shardId);
     if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
     if (replica === undefined || request.settled) return request;
+    request.anyReplica = options?.anyReplica === true;
     const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
-    if (isFresh && replica.working && !replica.isSealed)
+    if (isFresh && replica.working && !replica.isSealed && !(replica.defersReads && request.anyReplica))
       request.settle({ code: "completed", index: replica.rsm.applied });
     else this.#refuse(request, replica.read(request));
     return request;

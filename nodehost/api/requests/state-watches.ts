@@ -266,7 +266,8 @@ export class StateWatches {
     try {
       signal?.addEventListener("abort", leave, { once: true });
       this.#add(replica, reader);
-      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));
+      const options = { ...rest, signal: reader.ended, anyReplica: rest.isRemote === true };
+      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, options));
       if (replica.rsm.applied < after) throw olderThan(after, replica);
       while (reader.end === undefined) {
         if (!replica.working) throw replica.whyNotWorking();

@@ -83,7 +83,10 @@ export async function startReplica(
   const machine = await spec.make?.(place);
   try {
     const prepared = await prepareRecord(spec, deps);
-    return { ...prepared, replica: await makeReplica({ ...spec, machine }, prepared.found, deps) };
+    const replica = await makeReplica({ ...spec, machine }, prepared.found, deps);
+    // The members that found a shard have missed nothing, and a witness serves nothing.
+    replica.isCatchingUp = (!prepared.isFirst || spec.join) && spec.kind !== "witness";
+    return { ...prepared, replica };
   } catch (error) {
     await machine?.machine.close();
     throw error;

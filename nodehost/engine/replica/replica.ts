@@ -20,7 +20,7 @@ import {
   type Role,
   roleOf,
 } from "../../../shared/types/membership.js";
-import { type ApplyTrouble, applyTroubleText } from "../../../shared/types/replica-report.js";
+import { type ApplyTrouble, applyTroubleText, unreadyText } from "../../../shared/types/replica-report.js";
 import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../../raft/types.js";
 import { type EntryRejection, shardSealedError } from "../../rsm/index.js";
 import type { Result } from "../../rsm/state-machine.js";
@@ -123,6 +123,10 @@ export class Replica
   trouble: ApplyTrouble | undefined;
   /** Measures how long committed entries wait to be applied. Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
+  /** True from the start until the replica has caught up with its shard once (leadership/unready-replicas.ts). */
+  isCatchingUp = false;
+  /** True while this replica is not ready, and leaves the reads of remote callers to a voter that is. */
+  defersReads = false;
   #isDrained = false;
   #defersToReady = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
@@ -255,6 +259,11 @@ export class Replica
     return this.hold || this.#deps.leaderless.why(this) || this.#deps.capacity.whyLogGrows(this);
   }
 
+  /** Completes "the replica is …" if it should not lead or answer remote reads yet. Otherwise empty. */
+  get whyUnready(): string {
+    return unreadyText({ catchingUp: this.isCatchingUp, unchecked: this.rsm.isUnchecked });
+  }
+
   get electionTimeoutMs(): number {
     return this.config.electionTicks * this.#deps.rttMs;
   }
@@ -340,12 +349,18 @@ export class Replica
   }
 
   /**
-   * Makes this replica avoid leadership while `isOn` is true. Used while this replica is not ready to lead but another
-   * voter is, for example while this host is still starting its replicas. See applying/willing-successors.ts.
+   * Sets what this replica leaves to other voters, because they are ready and it is not (unready-replicas.ts). Pending
+   * reads of remote callers fail, so that another replica answers them.
    */
-  deferToReady(isOn: boolean): void {
-    if (isOn === this.#defersToReady || !this.working) return;
-    this.#defersToReady = isOn;
+  deferToReady({ reads, leadership }: { readonly reads: boolean; readonly leadership: boolean }): void {
+    if (!this.working) return;
+    if (reads && !this.defersReads) {
+      const error = this.#unreadyError();
+      for (const request of this.#requests?.reads.open() ?? []) if (request.anyReplica) request.fail("rejected", error);
+    }
+    this.defersReads = reads;
+    if (leadership === this.#defersToReady) return;
+    this.#defersToReady = leadership;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#deps.env.now());
     this.ready();
   }
@@ -368,6 +383,17 @@ export class Replica
    */
   stalledError(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
+  }
+
+  /** True for an unchecked follower that may not know yet whether another voter is checked. It catches up by asking. */
+  #awaitsFirstAnswer(): boolean {
+    const { raft } = this;
+    return this.isCatchingUp && this.rsm.isUnchecked === true && raft.role === "follower" && raft.leaderId !== 0;
+  }
+
+  #unreadyError(): OpError {
+    const what = `${this.#name} is ${this.whyUnready || "starting"}: read from another replica`;
+    return new OpError("DL_ERR_SHARD_NOT_READY", what, { fields: { reason: "unready" } });
   }
 
   // Inputs. These methods only queue the input, and schedule the replica for the engine's next turn.
@@ -436,6 +462,7 @@ export class Replica
     const refusal = this.serving ? this.#tracker().readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
     if (this.trouble !== undefined && this.#isTurnedAway(request)) return this.stalledError();
+    if (request.anyReplica && (this.defersReads || this.#awaitsFirstAnswer())) return this.#unreadyError();
     this.#tracker().reads.add(request);
     this.#asked = true;
     this.ready();

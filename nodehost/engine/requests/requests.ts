@@ -101,6 +101,8 @@ export class RequestState {
    * instead of letting it wait.
    */
   isRemote = false;
+  /** @internal See `ReadOptions.anyReplica`. */
+  anyReplica = false;
   /** @internal True for a remote caller's proposal in a session, which the caller can safely repeat on another host. */
   isRepeatable = false;
   /** @internal If true, the request waits for the end of a leadership transfer instead of failing. */

@@ -353,7 +353,7 @@ export class ObjectCallDispatcher {
     const arrivedMs = this.#replica.env.now();
     let ready = queries;
     try {
-      await this.#replica.readPoint(options);
+      await this.#replica.readPoint({ ...options, anyReplica: true });
       if (this.#deps.expiry.isNeeded) ready = queries.filter((query) => !this.#waits(query, batch, options, arrivedMs));
     } catch (error) {
       // Clients repeat these queries, for example during an election, and must not pay for each attempt.

@@ -96,7 +96,7 @@ export class ObjectReads {
     object?: CallTarget,
   ): Promise<T> {
     const limit = jobDeadlineOf(options, this.#replica.env.now());
-    await this.#replica.readPoint(options);
+    await this.#replica.readPoint({ ...options, anyReplica: work !== "command" });
     const ended = object && this.#deps.expiry.wait(work, object, options);
     if (ended !== undefined) await ended;
     const find = (): T => {

@@ -17,7 +17,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { CallLimiter } from "../../../shared/types/shard-limits.js";
 import type { WatchedValue, WatchTrigger } from "../../../shared/types/watched-value.js";
-import type { CallOptions } from "../../api/options/call-options.js";
+import type { CallOptions, ReadOptions } from "../../api/options/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { EntryKind, encodeFeatureLevelEntry, readEntryKind } from "../state/formats/entry.js";
@@ -132,7 +132,7 @@ export interface ReplicaPort {
    * The barrier for a linearizable read: resolves when the state machine has applied every write that was acknowledged
    * before the call.
    */
-  readPoint(options: CallOptions): Promise<unknown>;
+  readPoint(options: ReadOptions): Promise<unknown>;
   /** Calls `query` once as a linearizable read and again after changes of the state, and yields each new answer. */
   watch(
     query: (machine: BaseObjectMachine) => Uint8Array,

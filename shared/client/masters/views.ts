@@ -19,6 +19,8 @@ export interface ManagedReplica {
   readonly applied: number;
   /** How old `applied` may be, in milliseconds. Absent if it is as recent as reports can be. */
   readonly appliedAgeMs?: number;
+  /** Why the replica is not ready to serve yet: "catching up", or "being checked after a crash". Absent if it is ready. */
+  readonly unready?: string;
   readonly running: boolean;
   /** Why the replica is not running, or why it is not keeping up with its shard. Empty if the replica is healthy. */
   readonly fault: string;
@@ -281,6 +283,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
       role: ROLES[r.role ?? 0] ?? "",
       isLeader: r.isLeader ?? false,
       applied: r.applied ?? 0,
+      ...(r.unready ? { unready: r.unready } : {}),
       ...(r.appliedAgeMs ? { appliedAgeMs: r.appliedAgeMs } : {}),
       running: r.running ?? false,
       fault: r.fault ?? "",

@@ -52,6 +52,8 @@ function whyShardNotWhole(
     if (stats === undefined) return `replica ${replicaId} does not run on ${hostId}`;
     if (stats.lastIndex < ledger.commitBefore(shardId, 0)) return `replica ${replicaId} lags`;
     if (stats.waiting !== "") return `replica ${replicaId} is ${stats.waiting}`;
+    if (system.host(hostId)?.getShardInfo(shardId, { skipStateHash: true }).catchingUp === true)
+      return `replica ${replicaId} is catching up`;
     if (stats.state === "leader") leaders += 1;
   }
   if (leaders !== 1) return `${leaders} leaders`;
