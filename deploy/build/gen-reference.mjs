@@ -57,6 +57,10 @@ over the file. \`npx drumline config print\` shows every value and where it come
 
 Durations are numbers with a unit, such as \`500ms\`, \`10s\`, \`5m\` or \`1h\`. Separate list items with commas.
 
+A relative path in the file is relative to the file's directory. If \`data\` or \`walDir\` has no data there, but has
+data in the working directory, the process refuses to start, and names both directories. Certificates, modules and other inputs
+that are not beside the file are taken from the working directory.
+
 \`serve\` accepts the settings in all three tables. Its \`ports\` setting defaults to 7500.
 
 ## Masters and hosts

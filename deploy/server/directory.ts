@@ -6,9 +6,9 @@
  * Invariant: serve.json is durable before the two directories are created. So a first start that is interrupted
  * anywhere resumes with the same deployment id.
  */
-import { existsSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join, resolve, sep } from "node:path";
 import {
   type DirectoryLock,
   explainPermissionError,
@@ -36,6 +36,18 @@ export interface ServeFile {
 /** The data directories of the master and of the host. */
 export function masterAndHostDirectoriesOf(data: string): { readonly master: string; readonly host: string } {
   return { master: join(data, "master"), host: join(data, "host") };
+}
+
+/**
+ * Describes the danger if `data` lies in the output of Next, which each build deletes. A relative path gets there
+ * because Next's standalone server changes its working directory.
+ */
+export function findDeletionByBuild(data: string): string | undefined {
+  let existing = resolve(data);
+  while (!existsSync(existing)) existing = dirname(existing);
+  const real = realpathSync(existing) + resolve(data).slice(existing.length);
+  if (!real.split(sep).includes(".next")) return undefined;
+  return `data is ${resolve(data)}, which the next build deletes: use an absolute path outside of .next`;
 }
 
 /**

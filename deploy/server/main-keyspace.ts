@@ -67,7 +67,9 @@ export async function untilHostRegisteredOrRefused({
     if (!isKnown) master.loop.poke();
     if (directoryFaultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
-    return isKnown && (featureLevel >= FEATURE_LEVEL_MAX || isHeld);
+    // The host must know which clients to refuse before it gets its first shard.
+    const isFounded = master.store.view().shards.size > 0 || master.ancestry.hasTold(host.hostId);
+    return isKnown && ((featureLevel >= FEATURE_LEVEL_MAX && isFounded) || isHeld);
   });
   const { hosts, featureLevel } = master.store.view();
   // Tell the host the feature level now. Otherwise the first commands after an upgrade would still run at the old

@@ -26,6 +26,7 @@ import { newDeploymentId } from "../../shared/types/ids.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import type { ChangeLogSizeSetting } from "./change-log.js";
 import {
+  findDeletionByBuild,
   lockServeDirectory,
   masterAndHostDirectoriesOf,
   readServeFile,
@@ -131,6 +132,11 @@ export async function startSingleProcess(options: SingleProcessOptions): Promise
   const settings = withSingleProcessDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
   await checkSingleProcessSettings(settings);
+  const danger = findDeletionByBuild(settings.data);
+  if (danger !== undefined) {
+    if ((await readServeFile(settings.data)) === undefined) throw new OpError("DL_ERR_INVALID_CONFIG", danger);
+    logOrEmitWarning(env.logger, {}, `${danger}, and move the directory there`);
+  }
   const cleanup = new CleanupStack();
   const started: StartedSingleProcessComponents = { notReady: () => "starting" };
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
@@ -276,6 +282,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     raftAddress: PLACEHOLDER_RAFT_ADDRESS,
     members: [member],
     isAlone: true,
+    backupDir: settings.backupDir,
     dataDir: masterAndHostDirectoriesOf(settings.data).master,
     timing: deriveDetectorTiming(settings.downAfter),
     rttMs: settings.rttMs,

@@ -52,6 +52,7 @@ export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
   acknowledgeLoss: "admin",
   changeMasters: "admin",
   confirmRecovery: "admin",
+  confirmDeployment: "admin",
 };
 
 interface HostStateRequest {

@@ -4,7 +4,14 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, CallLimits, demandRole, Guard, INSECURE_NOTICE } from "../../shared/access/index.js";
+import {
+  Access,
+  CallLimits,
+  demandRole,
+  Guard,
+  INSECURE_NOTICE,
+  refuseOtherDeployments,
+} from "../../shared/access/index.js";
 import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
 import { toRestoreCopyProgress, toRestoreCopyRequest } from "../../shared/client/masters/backup-calls.js";
 import type { Env } from "../../shared/env/env.js";
@@ -38,6 +45,7 @@ import {
   restoreStoredBackup,
 } from "./backup-calls.js";
 import { listBackups, readBackupChunk } from "./backup-files.js";
+import { confirmDeployment } from "./confirm-deployment.js";
 import { createShards } from "./create-shards.js";
 import type { DashboardContext } from "./dashboard/dashboard-overview.js";
 import { answerDashboardQuery } from "./dashboard/dashboard-queries.js";
@@ -106,7 +114,8 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const guard = security === undefined ? undefined : new Guard({ ...security, env });
   const limits = new CallLimits(env);
   const guarded = guard?.serverOptions(MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL);
-  const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions(guarded) });
+  const interceptors = [...(guarded?.interceptors ?? []), refuseOtherDeployments(() => master.ancestry.deployment)];
+  const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions({ ...guarded, interceptors }) });
   const forwarder = new AdminForwarder(master, new Access({ tls: security?.mutualTls }));
   const onBug = (method: string, error: unknown): void =>
     env.logger.error(
@@ -190,6 +199,9 @@ function handlers(options: AdminServiceOptions, forwarder: AdminForwarder): Grpc
     look: forwarder.atLeader(MASTER_SERVICE.look, leading, async ({ question }, own) => {
       return { json: await answerDashboardQuery(dashboardContextOf(master, own), question) };
     }),
+    confirmDeployment: forwarder.atLeader(MASTER_SERVICE.confirmDeployment, leading, (request, { view }) =>
+      confirmDeployment({ env, master, view }, request),
+    ),
     ...mutatingHandlers(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
     ...createLocalMasterHandlers(master, options.backupDir),

@@ -25,6 +25,7 @@ import { OPERATOR_COMMANDS } from "./operator-commands.js";
 import { MASTER_RECOVERY_COMMANDS } from "./recovery-commands.js";
 import { SCRUB_COMMANDS } from "./scrub-commands.js";
 import { SHARD_LIFECYCLE_COMMANDS } from "./shard-commands.js";
+import { ANCESTRY_COMMANDS } from "./state/ancestry.js";
 import { BACKUP_COMMANDS } from "./state/backups.js";
 import { KEYSPACE_COMMANDS } from "./state/keyspaces.js";
 import { MasterReplacement } from "./state/master-replacement.js";
@@ -121,6 +122,7 @@ const COMMANDS = {
   setSnapshotRate: record({ bytesPerSecond: u64 }),
   setMasterReplacement: record({ replacement: orUndefined(MasterReplacement) }),
   setRequestedReplacement: record({ replacement: orUndefined(MasterReplacement) }),
+  ...ANCESTRY_COMMANDS,
   ...BACKUP_COMMANDS,
   ...RESTORED_KEYSPACE_COMMANDS,
   ...REPLACEMENT_COMMANDS,
@@ -188,6 +190,8 @@ const KINDS: readonly MasterCommand["kind"][] = [
   "limitKeyspace",
   "beginReplacement",
   "advanceReplacement",
+  "foundDeployment",
+  "confirmDeployment",
 ];
 
 export function encodeMasterCommand(command: MasterCommand): Uint8Array {

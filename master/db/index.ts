@@ -12,6 +12,7 @@ export { MasterDb } from "./master-db.js";
 export type { ShardToAdopt } from "./recovery-commands.js";
 export { decodeMasterCommandResult, type MasterCommandResult } from "./result.js";
 export type { ShardToRecover } from "./shard-commands.js";
+export { foundingIdOf } from "./state/ancestry.js";
 export {
   applyBackupCommand,
   type BackupHistory,

@@ -230,6 +230,11 @@ const command: fc.Arbitrary<MasterCommand> = fc.oneof(
     reason: text,
     atMs: small,
   }),
+  fc.record({ kind: fc.constant("foundDeployment" as const), foundingId: small, awaitsRestore: fc.boolean() }),
+  fc.record({
+    kind: fc.constant("confirmDeployment" as const),
+    ancestors: fc.array(fc.record({ deploymentId: small, foundingId: small }), { maxLength: 2 }),
+  }),
   fc.record({ kind: fc.constant("setSnapshotRate" as const), bytesPerSecond: small }),
   fc.record({
     kind: fc.constantFrom("setMasterReplacement" as const, "setRequestedReplacement" as const),

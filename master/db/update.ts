@@ -17,6 +17,7 @@ import { MASTER_RECOVERY_COMMANDS } from "./recovery-commands.js";
 import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { SCRUB_COMMANDS } from "./scrub-commands.js";
 import { SHARD_LIFECYCLE_COMMANDS } from "./shard-commands.js";
+import { applyAncestryCommand, foundingIdOf } from "./state/ancestry.js";
 import { applyBackupCommand } from "./state/backups.js";
 import { isReplicaId, truncateCommandText } from "./state/check.js";
 import { KEYSPACE_COMMANDS } from "./state/keyspaces.js";
@@ -53,6 +54,7 @@ export function applyMasterCommand(state: MasterState, command: MasterCommand): 
   state.revision += 1;
   const was = captureStateBeforeCommand(state, command);
   const { nextShardId, nextReplicaId, nextOperationId, featureLevel, confirmedLineage } = state;
+  const foundingId = foundingIdOf(state);
   const result = dispatch(state, command);
   assert(
     state.nextShardId >= nextShardId &&
@@ -62,6 +64,7 @@ export function applyMasterCommand(state: MasterState, command: MasterCommand): 
   );
   assert(state.featureLevel >= featureLevel, "the feature level never decreases");
   assert(state.confirmedLineage >= confirmedLineage, "the confirmed lineage never decreases");
+  assert(foundingId === 0 || foundingIdOf(state) === foundingId, "the founding id never changes");
   if (result.code !== "ok") return result;
   const event = isKindOf(SPLIT_COMMANDS, command)
     ? eventForSplitCommand(command, state)
@@ -112,6 +115,10 @@ function dispatch(state: MasterState, command: MasterCommand): MasterCommandResu
       if (command.limits.requestsPerHostMax < 1)
         return refusedResult("DL_ERR_INVALID_ARGUMENT", "requestsPerHostMax must be ≥ 1");
       state.limits = command.limits;
+      return okResult();
+    case "foundDeployment":
+    case "confirmDeployment":
+      state.ancestry = applyAncestryCommand(state, command);
       return okResult();
     case "setShardDefaults":
       state.shardDefaults = command.defaults;

@@ -37,6 +37,7 @@ async function rig() {
   const state = { news: 0, members: 0, unverified: [] as string[] };
   const ingest = new BusReceiver({
     limits: { newsFor: () => undefined },
+    ancestry: { tell: () => undefined },
     clock: new DeploymentClock(),
     downAfterMs: 5_000,
     snapshotRate: () => 0,

@@ -38,6 +38,7 @@ import type {
   ReportVerdict,
 } from "../detect/index.js";
 import type { OutageEvidence } from "../outages/index.js";
+import type { AncestryKeeper } from "./ancestry-keeper.js";
 import type { LimitDistributor } from "./limit-distributor.js";
 import type { RequestDispatcher } from "./request-dispatcher.js";
 
@@ -65,6 +66,7 @@ export interface BusReceiverOptions {
    * each host uses its own setting. Every reply carries this value.
    */
   readonly snapshotRate: () => number;
+  readonly ancestry: Pick<AncestryKeeper, "tell">;
   /** The feature level in force, which every reply carries. */
   readonly featureLevel: () => number;
   readonly limits: Pick<LimitDistributor, "newsFor">;
@@ -274,6 +276,7 @@ export class BusReceiver {
     if (fence === undefined) return;
     const asks = pull !== undefined && this.#mayPull(hostId);
     const limits = this.#options.limits.newsFor(hostId, limitsDigest);
+    const ancestry = this.#options.ancestry.tell(hostId);
     const reply: ReportReply = {
       masterTerm: fence.term,
       masterLineage: fence.lineage,
@@ -286,6 +289,7 @@ export class BusReceiver {
       snapshotBytesPerSecond: this.#options.snapshotRate(),
       featureLevel: this.#options.featureLevel(),
       ...(limits && { limits }),
+      ...(ancestry && { ancestry }),
     };
     message.respond?.(encodeReportReply(reply));
   }

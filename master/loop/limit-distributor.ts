@@ -5,7 +5,7 @@
 
 import { digestOfLimits } from "../../shared/codec/limit-shares.js";
 import type { HostRequest } from "../../shared/types/host-request.js";
-import type { HostId } from "../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { AssignedLimits } from "../../shared/types/shard-limits.js";
 import {
   allShardLimits,
@@ -55,7 +55,7 @@ export class LimitDistributor {
     const db = this.#db();
     const { action, shardId } = request;
     const split = action.kind === "createChildren" ? db.splits.get(action.parentShardId) : undefined;
-    const limits = split === undefined ? [limitsOfShard(db, shardId) ?? []].flat() : limitsOfChildren(db, split);
+    const limits = split === undefined ? [enforcedLimitsOf(db, shardId) ?? []].flat() : limitsOfChildren(db, split);
     return limits.length === 0 ? request : { ...request, limits };
   }
 
@@ -68,7 +68,8 @@ export class LimitDistributor {
         byHost.set(hostId, rows);
       }
     };
-    for (const row of allShardLimits(db)) {
+    const closedRows = () => [...db.shards.values()].map(({ shardId }) => closed(db, shardId));
+    for (const row of db.ancestry.awaitsRestore ? closedRows() : allShardLimits(db)) {
       const shard = db.shards.get(row.shardId);
       const members = shard === undefined ? [] : currentAndPlannedHostsOf(shard, db.operations.get(shard.operationId));
       // A replica that was removed or deleted can answer stale reads until it has stopped.
@@ -82,8 +83,18 @@ export class LimitDistributor {
   }
 }
 
+/** The limits of every shard while the deployment waits for a restore. */
+function closed(db: MasterStateView, shardId: ShardId): AssignedLimits {
+  return { ...limitsOfShard(db, shardId), shardId, limits: { access: "none" }, slots: 0, awaitsRestore: true };
+}
+
+function enforcedLimitsOf(db: MasterStateView, shardId: ShardId): AssignedLimits | undefined {
+  return db.ancestry.awaitsRestore ? closed(db, shardId) : limitsOfShard(db, shardId);
+}
+
 /** Hosts create the children of a split before the keyspace lists them. */
 function limitsOfChildren(db: MasterStateView, { keyspace, children }: SplitRecord): AssignedLimits[] {
+  if (db.ancestry.awaitsRestore) return children.map(({ shardId }) => closed(db, shardId));
   const limits = db.keyspaces.get(keyspace)?.spec.limits;
   return limits === undefined ? [] : children.map((child) => assignLimits(child.shardId, limits, child));
 }

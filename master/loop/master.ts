@@ -48,6 +48,7 @@ import {
 } from "../members/index.js";
 import { OutageEvidence } from "../outages/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
+import { AncestryKeeper } from "./ancestry-keeper.js";
 import { BusReceiver } from "./bus-receiver.js";
 import { ConnectivityMonitor } from "./connectivity-monitor.js";
 import { CutOffHandover } from "./cut-off-handover.js";
@@ -82,6 +83,8 @@ export interface MasterOptions {
   /** Raft addresses of masters that take the place of dead ones. Default: none. */
   readonly spares?: readonly string[] | undefined;
   readonly dataDir: string;
+  /** A new deployment waits for a restore if this directory has backups. */
+  readonly backupDir?: string | undefined;
   /**
    * Lets a majority of the initial masters start a new deployment while the other initial masters do not respond. By
    * setting it, the operator confirms that the unresponsive masters have never run. If they did run, they and the hosts
@@ -152,6 +155,7 @@ export class Master {
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
   readonly backups: BackupRunner;
+  readonly ancestry: AncestryKeeper;
   readonly peers: MasterPeers;
   readonly certificates: MasterCertificateMonitor;
   readonly silentHosts: SilentHostProber;
@@ -226,6 +230,7 @@ export class Master {
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new SplitBrainGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
+    this.ancestry = ancestryKeeperOf(this, () => bootstrapGuard.callRoll());
     const outages = new OutageEvidence(reports, timing.reportIntervalMs);
     const parts = { env, slicer, store, detector, reports, outages, dispatcher, bootstrapGuard };
     const replacing = { env, store, deadMs: timing.downMs };
@@ -264,6 +269,7 @@ export class Master {
       downAfterMs: timing.downMs,
       snapshotRate: () => store.view().snapshotRate,
       limits,
+      ancestry: this.ancestry,
       featureLevel: () => store.view().featureLevel,
       bus,
       deploymentId,
@@ -388,6 +394,7 @@ export class Master {
 
   #afterCycle(): void {
     this.#publishNews();
+    this.ancestry.poll();
     this.backups.settle();
     void this.certificates.refresh();
     const view = this.loop.view();
@@ -412,6 +419,12 @@ export class Master {
       env.logger.debug({ error: errorText(error) }, "could not publish the registry; retrying");
     }
   }
+}
+
+function ancestryKeeperOf({ options, store, detector }: Master, callRoll: () => void): AncestryKeeper {
+  const { env, deploymentId, backupDir } = options;
+  const liveHosts = () => [...detector.view().hosts].flatMap(([hostId, { fresh }]) => (fresh ? hostId : []));
+  return new AncestryKeeper({ env, store, deploymentId, backupDir, callRoll, liveHosts });
 }
 
 function deploymentClockOf(store: MasterStore, { env, isAlone }: MasterOptions): DeploymentClock {

@@ -22,7 +22,8 @@ export interface MasterFacts extends Pick<VerdictFacts, "masters" | "backup" | "
 }
 
 /** The counts and warnings about a deployment, and the verdict that follows from them. */
-export interface DeploymentHealth extends Omit<VerdictFacts, keyof MasterFacts | "keyspaces" | "hostsDrained"> {
+export interface DeploymentHealth
+  extends Omit<VerdictFacts, keyof MasterFacts | "keyspaces" | "hostsDrained" | "awaitsRestore"> {
   readonly keyspaces: ReturnType<typeof keyspaceSummaryOf>[];
   /** Says whether the data fits after the loss of one machine. It does not affect the verdict. */
   readonly machineLoss: string;
@@ -48,7 +49,8 @@ export function* assessDeployment(
     // These notes describe the present from the last reports, which do not age while the master cannot receive any.
     ...(shardsUnknown ? NO_HOST_NOTES : yield* notesAboutHosts(leading, master)),
   };
-  return { ...found, verdict: judgeDeployment({ ...found, ...master, hostsDrained: countDrainedHosts(view) }) };
+  const others = { hostsDrained: countDrainedHosts(view), awaitsRestore: view.db.ancestry.awaitsRestore };
+  return { ...found, verdict: judgeDeployment({ ...found, ...master, ...others }) };
 }
 
 const NO_HOST_NOTES = {

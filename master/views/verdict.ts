@@ -5,6 +5,7 @@
  */
 import { pluralize } from "../../shared/text/count.js";
 import { levelOfState, type StateLevel } from "../../shared/text/state-levels.js";
+import { AWAITS_RESTORE_TEXT } from "../../shared/types/deployment.js";
 import type { ShardCountsByState } from "./shard-views.js";
 
 /** The state of the whole deployment. */
@@ -23,6 +24,8 @@ export interface VerdictFacts {
   readonly shardStates: ShardCountsByState;
   /** True if the leading master is cut off from NATS. */
   readonly shardsUnknown: boolean;
+  /** True while a new deployment refuses the application's calls. */
+  readonly awaitsRestore?: boolean;
   readonly shardsRefusingWrites: number;
   readonly shardsNotSpread: number;
   readonly hosts: Readonly<Record<string, number>>;
@@ -60,6 +63,7 @@ function worstProblemOf(facts: VerdictFacts): DeploymentVerdict | undefined {
   const { unavailable, unknown, degraded } = facts.shardStates;
   const refusing = facts.shardsRefusingWrites;
   if (facts.shardsUnknown) return { level: "bad", text: "State unknown: the leading master is cut off from NATS" };
+  if (facts.awaitsRestore) return { level: "bad", text: `All calls are refused, because ${AWAITS_RESTORE_TEXT}` };
   if (unavailable > 0) return { level: "bad", text: `${shareText(unavailable, facts)} unavailable` };
   if (refusing > 0) return { level: "bad", text: `${shareText(refusing, facts)} rejecting writes` };
   if (unknown > 0) return { level: "warn", text: `State of ${shareText(unknown, facts)} unknown: waiting for reports` };

@@ -1,30 +1,22 @@
 /**
  * Keeps the limits that the masters have sent in the file `limits`, so that a host enforces them after a restart, even
- * if no master answers. The file is a u32 CRC-32 of the rest, and then the message `HostLimits`.
+ * if no master answers. The file holds the message `HostLimits`.
  *
  * Invariant: reports carry the digest of what is stored, not of what is enforced. So the masters repeat the limits until
  * a write of the file succeeds.
  */
-import path from "node:path";
-import { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { digestOfLimits } from "../../shared/codec/limit-shares.js";
-import type { Env } from "../../shared/env/env.js";
 import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
-import { errorText, OpError } from "../../shared/errors.js";
-import { type Files, readWholeFile } from "../../shared/files/port.js";
+import { errorText } from "../../shared/errors.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { AssignedLimits } from "../../shared/types/shard-limits.js";
 import { decodeHostLimits, encodeHostLimits } from "../../shared/wire/index.js";
-import { replaceFileDurably } from "../datadir/host-dir.js";
+import { type MessageFilePlace, readMessageFile, writeMessageFile } from "./message-file.js";
 
 const FILE = "limits";
-const CHECKSUM_BYTES = 4;
 
 /** The dependencies of a `LimitStore`. */
-export interface LimitStoreOptions {
-  readonly env: Pick<Env, "now" | "logger" | "crc32">;
-  readonly files: Files;
-  readonly dataDir: string;
+export interface LimitStoreOptions extends MessageFilePlace {
   /** Receives all limits whenever they change. */
   readonly enforce: (rows: readonly AssignedLimits[]) => void;
 }
@@ -53,17 +45,12 @@ export class LimitStore {
 
   /** Reads the stored limits. Throws DL_ERR_LOGDB_CORRUPT if the file is damaged. */
   async open(): Promise<void> {
-    const { files, dataDir, env, enforce } = this.#options;
-    const file = path.join(dataDir, FILE);
-    if (!(await files.exists(file))) return;
-    const bytes = await readWholeFile(files, file);
-    const message = bytes.subarray(CHECKSUM_BYTES);
-    if (bytes.length < CHECKSUM_BYTES || new ByteReader(bytes).u32() !== env.crc32(message))
-      throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file} is damaged: delete it, and the masters send the limits again`);
+    const message = await readMessageFile(this.#options, FILE);
+    if (message === undefined) return;
     const rows = decodeHostLimits(message);
     this.#rows = new Map(rows.map((row) => [row.shardId, row]));
     this.#storedDigest = digestOfLimits(rows);
-    enforce(rows);
+    this.#options.enforce(rows);
   }
 
   /**
@@ -99,13 +86,12 @@ export class LimitStore {
   }
 
   async #store(): Promise<void> {
-    const { files, dataDir, env } = this.#options;
+    const { env } = this.#options;
     const rows = [...this.#rows.values()];
     const digest = digestOfLimits(rows);
     if (digest === this.#storedDigest) return;
-    const message = encodeHostLimits(rows);
     try {
-      await replaceFileDurably(files, dataDir, FILE, new ByteWriter().u32(env.crc32(message)).bytes(message).finish());
+      await writeMessageFile(this.#options, FILE, encodeHostLimits(rows));
       this.#storedDigest = digest;
     } catch (error) {
       if (this.#mayLog("store")) env.logger.warn({ error: errorText(error) }, "the limits of shards are not stored");

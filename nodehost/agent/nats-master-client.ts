@@ -203,6 +203,7 @@ export class NatsMasterClient implements IMasterClient {
     // Not awaited, because a slow disk must not delay reports.
     if (reply.featureLevel) this.#levelStored = host.learnFeatureLevel?.(reply.featureLevel);
     if (reply.limits !== undefined) host.learnLimits?.(reply.limits, askedMs);
+    if (reply.ancestry !== undefined) host.learnAncestry?.(reply.ancestry);
     for (const request of reply.requests) this.#enqueue(request);
     return reply;
   }

@@ -2,24 +2,18 @@
  * The gRPC API of a NodeHost (proto/nodehost.proto). It only decodes requests, calls the host, and encodes replies.
  * Errors carry their code and outcome in a trailer.
  */
-import {
-  type Metadata,
-  Server,
-  ServerCredentials,
-  ServerInterceptingCall,
-  type ServerInterceptor,
-} from "@grpc/grpc-js";
-import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
+import { Server, ServerCredentials } from "@grpc/grpc-js";
+import { CallLimits, demandRole, type Guard, refuseOtherDeployments } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
+import type { Ancestry } from "../../shared/types/deployment.js";
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
+  ancestryToWire,
   CALLS_STREAM_METHOD,
   createGrpcHandlers,
-  DEPLOYMENT_METADATA_KEY,
-  errorToGrpcStatus,
   GRPC_MESSAGE_SIZE_OPTIONS,
   type GrpcHandlers,
   membershipToWire,
@@ -56,6 +50,7 @@ export interface GrpcServiceOptions {
   readonly info: () => Promise<NodeHostInfo>;
   /** Hosts and shards of the whole deployment, as far as this host knows them. */
   readonly registry: RegistryFeed;
+  readonly ancestry: { readonly current: Ancestry };
   /** Checks the role of callers. Default: everyone who reaches the port may make every call. */
   readonly guard?: Guard | undefined;
 }
@@ -109,7 +104,8 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
   };
   const listenOnGrpc = async (): Promise<Listener> => {
     const guarded = guard?.serverOptions(service, NODE_HOST_REQUIRED_ROLES).interceptors ?? [];
-    const interceptors = [...guarded, refuseOtherDeployments(deploymentId)];
+    const known = () => ({ deploymentId: deploymentId(), ...options.ancestry.current });
+    const interceptors = [...guarded, refuseOtherDeployments(known, () => host.engineStats().replicas === 0)];
     const server = new Server({ ...GRPC_MESSAGE_SIZE_OPTIONS, ...limits.serverOptions({ interceptors }) });
     server.addService(service, { ...unary, calls: (stream: CallsDuplex) => streams.serve(stream) });
     const bound = await bindServer(server, options.address, guard);
@@ -176,7 +172,7 @@ type Service = GrpcHandlers<typeof NODE_HOST_SERVICE>;
 function handlers(
   options: GrpcServiceOptions & { readonly calls: RoutedCalls; readonly deploymentId: () => number },
 ): Service {
-  const { host, apps, info, registry, deploymentId } = options;
+  const { host, apps, info, registry, deploymentId, ancestry } = options;
   return {
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
@@ -214,14 +210,15 @@ function handlers(
     async *watchRegistry(_request, { signal }) {
       for await (const change of untilAborted(await registry.watch(), signal)) {
         const timeMs = host.clock.isSettled ? host.time() : 0;
-        yield { ...registryChangeToWire({ ...change, timeMs }), deploymentId: deploymentId() };
+        const { foundingId } = ancestry.current;
+        yield { ...registryChangeToWire({ ...change, timeMs }), deploymentId: deploymentId(), foundingId };
       }
     },
     async getPresence(query) {
       return { presence: presenceToWire(await registry.presenceOf(presenceQueryFromWire(query))) };
     },
     async ping() {
-      return { deploymentId: deploymentId() };
+      return { deploymentId: deploymentId(), ancestry: ancestryToWire(ancestry.current) };
     },
   };
 }
@@ -377,25 +374,5 @@ function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => 
     const { deploymentId } = host.identity;
     hasJoined ||= deploymentId !== DEFAULT_DEPLOYMENT_ID || host.engineStats().replicas > 0;
     return hasJoined ? deploymentId : 0;
-  };
-}
-
-/**
- * Refuses calls that are meant for another deployment. A reinstalled machine can create a new deployment that has the
- * same shard ids, at the address of a former host. Without certificates, only the deployment id distinguishes the new
- * host from the former one.
- */
-function refuseOtherDeployments(deploymentId: () => number): ServerInterceptor {
-  return (_method, call) => {
-    const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
-      const [meant] = metadata.get(DEPLOYMENT_METADATA_KEY);
-      const own = meant === undefined ? 0 : deploymentId();
-      if (own === 0 || String(own) === meant) pass(metadata);
-      else {
-        const what = `this host belongs to deployment ${own}, and the caller means ${String(meant).slice(0, 20)}`;
-        call.sendStatus(errorToGrpcStatus(new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what)));
-      }
-    };
-    return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata }) });
   };
 }

@@ -13,6 +13,7 @@ import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, CREATE_DISK_STATE_MACHINE } from "../../shared/types/storage.js";
+import { AncestryStore } from "../agent/ancestry-store.js";
 import { DiskSpaceMeter } from "../agent/disk-space-meter.js";
 import { waitForDeploymentId } from "../agent/find-deployment.js";
 import { HostAgent } from "../agent/host-agent.js";
@@ -96,6 +97,8 @@ export async function startHostServices(context: HostServicesContext): Promise<H
   const { options } = host;
   const apps = appsByName(options.apps ?? []);
   const limits = await openLimits(context);
+  const ancestry = new AncestryStore({ env, files, dataDir: options.dataDir });
+  if (options.master !== undefined) await ancestry.open();
   const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   // The masters place the gaps of replicas on their own clock with the help of the uptime, so both have one origin.
@@ -108,7 +111,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
   const registry = new RegistryFeed(env);
   if (options.master !== undefined) host.registry = registry;
   void registry.follow(host.leaderUpdates());
-  const undo: (() => Promise<void>)[] = [async () => meter.stop(), () => limits.close()];
+  const undo: (() => Promise<void>)[] = [async () => meter.stop(), () => limits.close(), () => ancestry.close()];
   const close = async (): Promise<void> => {
     // Closes all services, even if one of them fails. The caller gets the first error.
     const results = await Promise.allSettled(undo.reverse().map((step) => step()));
@@ -127,7 +130,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
       const info = (): Promise<NodeHostInfo> =>
         buildHostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps });
       const address = options.apiListenAddress ?? options.apiAddress;
-      service = await startNodeHostService({ host, address, env, apps, info, registry, guard });
+      service = await startNodeHostService({ host, address, env, apps, info, registry, ancestry, guard });
       undo.push(service.close, async () => registry.close());
       apiAddress = withPortOf(options.apiAddress, service.address);
     }
@@ -138,7 +141,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
       const warnings = (): string[] =>
         [expiry?.refusal, guard?.tokenRefusal, notice].filter((warning) => warning !== undefined);
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings, limits };
-      undo.push(await runAgent(context, () => startAgent(context, master, parts)));
+      undo.push(await runAgent(context, () => startAgent(context, master, { ...parts, ancestry })));
       void reportElections(host, reporter);
       context.engine.gaps.onEnded = () => reporter.agent?.onElected();
     }
@@ -321,6 +324,7 @@ interface AgentContext {
   readonly warnings: () => readonly string[];
   readonly registry: RegistryFeed;
   readonly limits: LimitStore;
+  readonly ancestry: AncestryStore;
 }
 
 function connectRegistry(registry: RegistryFeed, client: IMasterClient): void {
@@ -343,7 +347,7 @@ interface AgentParts {
 /** Returns the functions through which the masters' replies and requests reach this host. */
 function masterClientHostOf(
   context: HostServicesContext,
-  { registry, limits }: AgentContext,
+  { registry, limits, ancestry }: AgentContext,
   { executor, pace, schedule }: AgentParts,
 ): MasterClientHost {
   const { host, contacts } = context;
@@ -359,6 +363,7 @@ function masterClientHostOf(
     setSnapshotRate: (bytesPerSecond) => context.engine.setSnapshotRate(bytesPerSecond),
     learnFeatureLevel: (level) => host.level.learn(level),
     learnLimits: (rows, askedMs) => void limits.replace(rows, askedMs),
+    learnAncestry: (told) => ancestry.learn(told),
     learnRegistry: (view) => {
       contacts.learn(view);
       registry.take(view);

@@ -5,13 +5,14 @@ import { CALLS_STREAM_METHOD } from "../wire/calls.js";
 import { callServerStreaming, callUnary, connectOrGetError } from "../wire/grpc.js";
 import { canConnectOverTcp } from "./accepts-connection.js";
 import type { Access } from "./access.js";
+import type { DeploymentPin } from "./deployment-guard.js";
 import { GrpcClient } from "./grpc-client.js";
 import type { HostChannel } from "./port.js";
 
 /** Opens a channel to a host. The channel uses gRPC, unless `access` belongs to a simulated process. */
-export function openHostChannel(address: string, access: Access): HostChannel {
+export function openHostChannel(address: string, access: Access, pin?: DeploymentPin): HostChannel {
   if (access.network !== undefined) return access.network.open(address);
-  const client = new GrpcClient(address, access);
+  const client = new GrpcClient(address, access, pin);
   client.idleWhenUnused();
   const ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
   return {

@@ -32,6 +32,7 @@ import { GRPC_CHANNEL_OPTIONS } from "../wire/channel.js";
 import { errorToGrpcStatus } from "../wire/grpc-status.js";
 import type { Access } from "./access.js";
 import { keepPingsWorkingWhileClosing, type PingableSession } from "./closing-session.js";
+import type { DeploymentPin } from "./deployment-guard.js";
 
 const CONNECT_MS = 10_000;
 /** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */
@@ -87,9 +88,10 @@ export class GrpcClient extends Client {
   #isDestroyed = false;
 
   /** The client does not connect until its first call, or until its channel is asked to connect. */
-  constructor(address: string, access: Access) {
+  constructor(address: string, access: Access, pin?: DeploymentPin) {
     const { credentials, options: own, identity } = access.channel(address);
     const interceptors = identity === undefined ? [] : [reopenAfterRenewal(identity)];
+    if (pin !== undefined) interceptors.push(pin.interceptor);
     super(address, credentials, { ...GRPC_CHANNEL_OPTIONS, ...own, interceptors });
     const pool = this.#internal.subchannelPool;
     const create = pool.getOrCreateSubchannel.bind(pool);

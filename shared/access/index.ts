@@ -2,6 +2,7 @@
 
 export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./access.js";
 export { CallLimits } from "./call-limits.js";
+export { DeploymentPin, nameDeployment, refuseOtherDeployments } from "./deployment-guard.js";
 export { checkLoopbackOnly, INSECURE_NOTICE } from "./exposure.js";
 export { openHostChannel } from "./grpc-channel.js";
 export { GrpcClient } from "./grpc-client.js";

@@ -28,9 +28,9 @@ export function roundedShareOfLimits(assigned: AssignedLimits): ShardLimits {
  */
 export function digestOfLimits(rows: Iterable<AssignedLimits>): number {
   let sum = 0;
-  for (const { shardId, slots, isKeyspaceDeleted, limits } of rows) {
+  for (const { shardId, slots, isKeyspaceDeleted, awaitsRestore, limits } of rows) {
     const { maxBytes = 0, maxCallsPerSecond = 0, access = "read-write" } = limits;
-    let hash = 1;
+    let hash = awaitsRestore ? 2 : 1;
     for (const value of [shardId, slots, maxBytes, maxCallsPerSecond, SHARD_ACCESS_MODES.indexOf(access)])
       hash = mix32(mix32(hash ^ value) + Math.floor(value / 2 ** 32));
     sum = (sum + (isKeyspaceDeleted ? mix32(hash + 1) : hash)) >>> 0;

@@ -4,36 +4,26 @@
  *
  * Invariant: error messages never quote the file, because it contains passwords.
  */
+import { dirname } from "node:path";
 import type * as Yaml from "yaml";
 import { OpError } from "../errors.js";
 import { findPasteMistake } from "./pasted-text.js";
+import { resolveSettingPaths } from "./paths.js";
 
 /** The path and the unparsed text of a configuration file. */
 export interface ConfigFile {
   readonly path: string;
   readonly text: string;
-  /** Resolves the path of a file that a setting names. Default: the path as written. */
-  readonly locate?: (path: string) => string;
 }
 
 /** The value of one top-level key of the configuration file, and the line of that key. */
 export interface ConfigFileEntry {
   /** A string, or lists and maps of strings. Undefined for a key without a value. */
   readonly value: unknown;
+  /** The value before its relative paths were resolved. */
+  readonly written: unknown;
   readonly line: number;
 }
-
-/** Settings that name another file, or the directory of the TLS files. `ConfigFile.locate` resolves their paths. */
-const FILES: ReadonlySet<string> = new Set([
-  "tlsDir",
-  "tlsCa",
-  "tlsCert",
-  "tlsKey",
-  "tokenFile",
-  "natsCa",
-  "natsCreds",
-  "natsNkey",
-]);
 
 const EMPTY: ReadonlySet<string> = new Set(["", "~", "null", "Null", "NULL"]);
 
@@ -69,9 +59,8 @@ export function parseConfigEntries(yaml: typeof Yaml, file: ConfigFile): Readonl
   return new Map(
     Object.entries(values).map(([key, value]) => {
       const isEmpty = value === null || (typeof value === "string" && EMPTY.has(value));
-      const isFile = FILES.has(key) && typeof value === "string" && !isEmpty;
-      const found = isFile ? (file.locate?.(value) ?? value) : value;
-      return [key, { value: isEmpty ? undefined : found, line: lineOf(key) }];
+      const resolved = isEmpty ? undefined : resolveSettingPaths(key, value, dirname(file.path));
+      return [key, { value: resolved, written: value, line: lineOf(key) }];
     }),
   );
 }

@@ -10,6 +10,7 @@ import { closestSpelling } from "../input/nearest.js";
 import { type ConfigFile, parseConfigEntries } from "./file.js";
 import { findSettingMistake } from "./mistakes.js";
 import { findPasteMistake } from "./pasted-text.js";
+import { findDataLeftBehind } from "./paths.js";
 import {
   type ConfigByProcessKind,
   NON_EMPTY_SETTINGS,
@@ -75,7 +76,9 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   }
   if (parsed.data !== undefined) {
     for (const [key, found] of entries) {
-      const mistake = findSettingMistake(kind, key, parsed.data, found.origin in sources.env);
+      const mistake =
+        findSettingMistake(kind, key, parsed.data, found.origin in sources.env) ??
+        findDataLeftBehind(key, found.written, found.value);
       if (mistake !== undefined) problems.push(describeProblem(key, found, mistake));
     }
     addTlsFiles(parsed.data, origins);
@@ -165,10 +168,10 @@ function fileLayer(file: ConfigFile | undefined, problems: string[]): Layer {
   const layer = new Map<string, WrittenSetting>();
   if (file === undefined) return layer;
   const keys = allSettings().map(({ key }) => key);
-  for (const [key, { value, line }] of parseConfigEntries(yaml, file)) {
+  for (const [key, { value, written, line }] of parseConfigEntries(yaml, file)) {
     const place = `${file.path}, line ${line}`;
     if (!keys.includes(key)) problems.push(`${key} in ${place} is not a setting${suggestion(key, keys)}`);
-    else if (value !== undefined) layer.set(key, { value, origin: file.path, place });
+    else if (value !== undefined) layer.set(key, { value, written, origin: file.path, place });
     else if (NON_EMPTY_SETTINGS.has(key))
       problems.push(`${key} in ${place} has no value: give it one, or remove the line`);
   }

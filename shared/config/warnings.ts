@@ -12,6 +12,8 @@ export interface WrittenSetting {
   readonly origin: string;
   /** Path and line, for values from a file. */
   readonly place?: string;
+  /** For values from a file: the value before its relative paths were resolved. */
+  readonly written?: unknown;
 }
 
 /**

@@ -6,6 +6,7 @@
  * log info, pending, incomplete and config change index.
  */
 
+import type { Ancestry } from "./deployment.js";
 import type { HostRequest } from "./host-request.js";
 import type { DataSetId, HostId, Incarnation, ShardId, Target, Term } from "./ids.js";
 import type { KeyspaceReport } from "./object-reports.js";
@@ -246,4 +247,6 @@ export interface ReportReply {
   readonly featureLevel?: number;
   /** Set if the report's `limitsDigest` is outdated. Replaces all limits that the host has. */
   readonly limits?: readonly AssignedLimits[];
+  /** Absent below feature level 12. */
+  readonly ancestry?: Ancestry;
 }

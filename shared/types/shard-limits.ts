@@ -40,6 +40,8 @@ export interface AssignedLimits {
   readonly slots: number;
   /** Set if the masters have deleted the shard's keyspace, so that the shard starts no task. From feature level 12. */
   readonly isKeyspaceDeleted?: true;
+  /** Set if the access is "none" because the deployment waits for a restore. */
+  readonly awaitsRestore?: true;
 }
 
 /** The codes with which a limit rejects a call. */

@@ -26,6 +26,8 @@ export type OutgoingAnswer = drumline.v1.Answer.$Properties;
 
 /** Metadata key with the id of the deployment that the caller intends to reach. */
 export const DEPLOYMENT_METADATA_KEY = "drumline-deployment";
+/** Metadata key with the founding id of that deployment, if the caller knows it. */
+export const FOUNDING_METADATA_KEY = "drumline-founding";
 
 /** Returns the payload size of a call: the bytes of its commands, its query or its arguments. */
 export function callPayloadBytes({

@@ -199,6 +199,10 @@ export const MASTER_SERVICE = {
     request: v1.ConfirmRecoveryRequest,
     reply: v1.ConfirmRecoveryReply,
   }),
+  confirmDeployment: unary("Master/ConfirmDeployment", {
+    request: v1.ConfirmDeploymentRequest,
+    reply: v1.ConfirmDeploymentReply,
+  }),
 };
 
 /** What the handler of a gRPC call gets besides the request. */

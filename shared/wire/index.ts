@@ -1,5 +1,6 @@
 /** Exports of this folder: codecs for control messages, and the gRPC services. Other code must not import proto/gen. */
 export * from "./calls.js";
+export * from "./deployment-codec.js";
 export {
   decodeDiscoverReply,
   decodeDiscoverRequest,

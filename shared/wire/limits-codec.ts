@@ -56,6 +56,7 @@ export function assignedLimitsFromWire(
     limits: limitsFromWire(row.limits) ?? {},
     slots: checkUintField(row.slots, "slots"),
     ...(row.isKeyspaceDeleted === true && { isKeyspaceDeleted: true as const }),
+    ...(row.awaitsRestore === true && { awaitsRestore: true as const }),
   }));
 }
 

@@ -20,6 +20,7 @@ import {
   sanitizeTextField,
   truncateForWire,
 } from "./check.js";
+import { ancestryFromWire, ancestryToWire } from "./deployment-codec.js";
 import { assignedLimitsFromWire } from "./limits-codec.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
 import { hostFromWire } from "./registry-codec.js";
@@ -46,6 +47,7 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
     snapshotBytesPerSecond: reply.snapshotBytesPerSecond ?? 0,
     featureLevel: reply.featureLevel ?? 0,
     limits: reply.limits === undefined ? null : { shards: [...reply.limits] },
+    ancestry: reply.ancestry === undefined ? null : ancestryToWire(reply.ancestry),
   }).finish();
 }
 
@@ -64,6 +66,7 @@ export function decodeReportReply(bytes: Uint8Array): ReportReply {
     snapshotBytesPerSecond: checkUintField(m.snapshotBytesPerSecond, "snapshotBytesPerSecond"),
     featureLevel: checkUintField(m.featureLevel, "featureLevel"),
     ...(m.limits && { limits: assignedLimitsFromWire(m.limits.shards) }),
+    ...(m.ancestry && { ancestry: ancestryFromWire(m.ancestry) }),
   };
 }
 

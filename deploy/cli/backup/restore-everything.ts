@@ -21,6 +21,7 @@ import {
 import {
   findReplacementThatSealed,
   findSplitThatRetiredShard,
+  foundingIdOf,
   isShardOfUnfinishedRestore,
   type MasterStateView,
 } from "../../../master/db/index.js";
@@ -30,6 +31,7 @@ import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
+import { ANCESTORS_MAX } from "../../../shared/types/deployment.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
 import type { CliContext } from "../common/call.js";
@@ -276,7 +278,22 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (output.json) output.object({ event: "restored", name, shardIds });
     else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
   }
+  await succeedBackedUpDeployment(restoring);
   return EXIT_CODES.ok;
+}
+
+/** Lets the clients of the backup's deployment, and of its ancestors, move here. All data must be in place. */
+async function succeedBackedUpDeployment({ call, masters, flags, waiting }: Restoring): Promise<void> {
+  const own = { deploymentId: masters.deploymentId, foundingId: foundingIdOf(masters) };
+  const ancestors = [...masters.ancestry.ancestors, own].slice(-ANCESTORS_MAX);
+  try {
+    await until(waiting, NO_MASTER, "the masters", () =>
+      call.admin.addAncestors(ancestors, reasonOptionOfFlags(flags)),
+    );
+  } catch (error) {
+    if (!isOpError(error) || (error.code !== "DL_ERR_VERSION" && error.code !== "DL_ERR_NOT_IMPLEMENTED")) throw error;
+    call.output.note("below feature level 12, running clients cannot move to this deployment: restart them");
+  }
 }
 
 /** False only if every shard of the backup is known to have no objects. With --force, a shard may be unreadable. */

@@ -1,6 +1,6 @@
 /** Tests how commands that only ask masters read the configuration file. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -55,27 +55,55 @@ test("drumline.yml is found, and drumline.yaml takes precedence", (t) => {
   assert.equal(region(), "long");
 });
 
-test("file names in a configuration are relative to the working directory or to the file", (t) => {
+test("paths in a configuration are relative to the file, and only inputs fall back to the working directory", (t) => {
   const folder = mkdtempSync(join(tmpdir(), "drumline-config-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const path = join(folder, "drumline.yaml");
-  // package.json exists in the working directory of the tests.
-  writeFileSync(
-    path,
-    "tlsCa: ca.crt\ntlsCert: package.json\ntlsKey: /etc/host.key\nnatsCa: missing.crt\ndata: ca.crt\n",
-  );
-  for (const name of ["ca.crt", "package.json"]) writeFileSync(join(folder, name), "");
+  // package.json and LICENSE exist in the working directory of the tests.
+  const inputs = "tlsCa: LICENSE\ntlsCert: package.json\ntlsKey: /etc/host.key\nnatsCa: missing.crt\n";
+  writeFileSync(path, `${inputs}data: ./data\nwalDir: wal\nplanner: app.js\napps: kv, app.js\n`);
+  for (const name of ["package.json", "app.js", "kv"]) writeFileSync(join(folder, name), "");
   const expected = {
-    tlsCa: join(folder, "ca.crt"),
-    tlsCert: "package.json",
+    tlsCa: "LICENSE",
+    tlsCert: join(folder, "package.json"),
     tlsKey: "/etc/host.key",
     natsCa: "missing.crt",
-    data: "ca.crt",
+    data: join(folder, "data"),
+    walDir: join(folder, "wal"),
+    planner: join(folder, "app.js"),
+    apps: ["kv", join(folder, "app.js")],
   };
   const keys = new Map([...readConfigFileEntries(path)].map(([key, { value }]) => [key, value]));
   assert.deepEqual(Object.fromEntries(keys), expected);
   const { values } = loadSettings("nodehost", { ports: "0" }, path);
-  assert.deepEqual([values.tlsCa, values.tlsCert], [expected.tlsCa, expected.tlsCert]);
+  assert.deepEqual([values.data, values.tlsCert, values.apps], [expected.data, expected.tlsCert, expected.apps]);
+  writeFileSync(path, "data: ~/data\n");
+  assert.throws(() => loadSettings("serve", {}, path), /~ is not replaced here/);
+});
+
+test("a process refuses to start if only the working directory has the data that the file names", (t) => {
+  const [folder, cwd] = [mkdtempSync(join(tmpdir(), "drumline-config-")), process.cwd()];
+  t.after(() => {
+    process.chdir(cwd);
+    rmSync(folder, { recursive: true });
+  });
+  const put = (directory: string, name: string, text = ""): void => {
+    mkdirSync(join(folder, directory), { recursive: true });
+    writeFileSync(join(folder, directory, name), text);
+  };
+  const dataOf = (flags: Flags = {}) => loadSettings("serve", flags, "../etc/drumline.yaml").values.data;
+  put("etc", "drumline.yaml", "data: data\nwalDir: wal\n");
+  put("etc/data", ".gitkeep");
+  put("home/data", "prices.csv");
+  process.chdir(join(folder, "home"));
+  assert.equal(dataOf(), "../etc/data", "unrelated files are no data");
+  put("home/data", "host.json");
+  assert.throws(dataOf, { code: "DL_ERR_INVALID_CONFIG", message: /etc\/data has no data and \S+home\/data has/ });
+  assert.equal(dataOf({ data: "elsewhere" }), "elsewhere");
+  put("etc/data", "serve.json");
+  assert.equal(dataOf(), "../etc/data");
+  put("home/wal", "segment");
+  assert.throws(dataOf, /etc\/wal has no data and \S+home\/wal has/);
 });
 
 test("the command line reads the masters as the processes do, and refuses invalid ones", (t) => {

@@ -4,7 +4,6 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, isAbsolute, join } from "node:path";
 import type * as Yaml from "yaml";
 import { type ConfigFile, type ConfigFileEntry, parseConfigEntries } from "../../../shared/config/file.js";
 import { errorText, OpError } from "../../../shared/errors.js";
@@ -26,17 +25,7 @@ export function readConfigFile(path: string | undefined): ConfigFile | undefined
   } catch (error) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `cannot read ${chosen}: ${errorText(error)}`);
   }
-  return { path: chosen, text: decodeTextFile(bytes, chosen), locate: (path) => locate(dirname(chosen), path) };
-}
-
-/**
- * Resolves a relative path against the working directory. If no file exists there, tries `folder`, the directory of the
- * configuration file.
- */
-function locate(folder: string, path: string): string {
-  if (isAbsolute(path) || existsSync(path)) return path;
-  const beside = join(folder, path);
-  return existsSync(beside) ? beside : path;
+  return { path: chosen, text: decodeTextFile(bytes, chosen) };
 }
 
 /**

@@ -14,10 +14,10 @@ import {
 } from "../../../nodehost/datadir/host-dir.js";
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import type { MasterClient } from "../../../shared/client/index.js";
-import { newDeploymentId } from "../../../shared/config/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { newDevDeploymentId } from "../../../shared/types/deployment.js";
 import { isSafeUint, MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 
 const DEV_FILE = "dev.json";
@@ -59,7 +59,7 @@ export async function openDevDataDirectory(directory: string, app: string): Prom
 async function deploymentOf(directory: string, app: string): Promise<number> {
   const path = join(directory, DEV_FILE);
   if (!existsSync(path)) {
-    const deploymentId = newDeploymentId(createRealEnv().random);
+    const deploymentId = newDevDeploymentId(createRealEnv().random);
     const text = `${JSON.stringify({ deploymentId, app })}\n`;
     await replaceFileDurably(createRealFiles(), directory, DEV_FILE, Buffer.from(text));
     return deploymentId;

@@ -5,9 +5,10 @@
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../shared/client/index.js";
-import { newDeploymentId, SCHEMAS, settingsOf } from "../../../shared/config/index.js";
+import { SCHEMAS, settingsOf } from "../../../shared/config/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { newDevDeploymentId } from "../../../shared/types/deployment.js";
 import type { Output } from "../common/output.js";
 import { type ClusterLifecycleOptions, exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
@@ -63,7 +64,7 @@ export async function runDev(output: Output, file: string, flags: DevFlags = {})
       name: "dev",
       keep,
       ports,
-      deploymentId: data?.deploymentId ?? newDeploymentId(createRealEnv().random),
+      deploymentId: data?.deploymentId ?? newDevDeploymentId(createRealEnv().random),
       downAfterMs: DOWN_AFTER_MS,
       program: PROGRAM,
       hostFlags: (host) => ["--app-module", path, "--objects-port", `${ports.objects[host - 1]}`, ...allowed],

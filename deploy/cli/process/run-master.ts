@@ -157,6 +157,7 @@ export async function openMaster(context: OpenMasterOptions): Promise<Master> {
     move: context.move,
     spares: values.spareMasters,
     dataDir: data,
+    backupDir: values.backupDir,
     timing: deriveDetectorTiming(downAfter),
     ...{ removeDownMs: values.removeDownAfter, rttMs, dataCheckIntervalMs: values.dataCheckInterval },
     logger: env.logger,

@@ -1,8 +1,10 @@
-/** Definitions of `drumline cluster found|grow|status`. The files in cluster/ implement them. */
+/** Definitions of `drumline cluster found|grow|status`, which the files in cluster/ implement, and of `deployment confirm`. */
 import type { Command } from "commander";
+import { type AdminRequestFlags, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
 import type { FoundOrGrowFlags } from "../cluster/found-and-grow.js";
 import type { CliActionWrapper } from "../common/call.js";
 import { readMasterRaftAddresses } from "../common/masters.js";
+import { parseIdArgument } from "../common/words.js";
 
 const DESCRIPTIONS = {
   found: "create a new deployment in an empty data directory on its first machine",
@@ -46,6 +48,27 @@ export function addClusterVerbs(program: Command, run: CliActionWrapper): void {
         const isOfFile = program.opts()["master"] === undefined;
         const listed = isOfFile ? readMasterRaftAddresses(configPath) : [];
         return await showCluster(output, { admin, listed, wait: flags.wait === true });
+      })(),
+    );
+  addDeploymentVerbs(program, run);
+}
+
+function addDeploymentVerbs(program: Command, run: CliActionWrapper): void {
+  program
+    .command("deployment")
+    .description("manage a deployment that takes the place of a lost one")
+    .command("confirm")
+    .description("let a new deployment serve calls, although backupDir has backups of an earlier one")
+    .option("--successor-of <ids>", "also let the running clients of these deployments move to this one")
+    .option("--reason <text>", "reason, which is recorded and shown to other operators")
+    .option("--dry-run", "only show the effect")
+    .action((flags: AdminRequestFlags & { readonly successorOf?: string }) =>
+      run(async ({ output, admin }) => {
+        const successorOf =
+          flags.successorOf?.split(",").map((id) => parseIdArgument("--successor-of", id.trim())) ?? [];
+        const dryRun = flags.dryRun === true;
+        const plan = await admin.confirmDeployment({ successorOf, dryRun, ...reasonOptionOfFlags(flags) });
+        await printPlan(output, { dryRun, plan: plan.length > 0 ? plan : ["there is nothing to confirm"] });
       })(),
     );
 }

@@ -17,6 +17,7 @@ import { hex32 } from "../../../shared/codec/mix.js";
 import { type Codec, pair, record, text, u64 } from "../../../shared/codec/record.js";
 import { OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../../shared/types/features.js";
+import { AncestryRecord, NO_ANCESTRY } from "./ancestry.js";
 import { BackupHistory, NO_BACKUPS } from "./backups.js";
 import { KeyspaceRecord } from "./keyspaces.js";
 import { MasterReplacement } from "./master-replacement.js";
@@ -94,6 +95,7 @@ const SECTIONS = {
   copy: section(13, text, (state, name) => addToKeyspace(state, name, { isCopy: true })),
   masterReplacement: field(14, "masterReplacement", MasterReplacement),
   backups: field(15, "backups", BackupHistory),
+  ancestry: field(50, "ancestry", AncestryRecord),
   lastOnlyKeyspace: field(16, "lastOnlyKeyspace", text),
   growth: section(17, pair(text, KeyspaceGrowth), (state, [name, growth]) => addToKeyspace(state, name, { growth })),
   split: section(18, SplitRecord, (state, split) => state.splits.set(split.shardId, split)),
@@ -159,6 +161,7 @@ function* runsOf(view: MasterStateView): Generator<Run> {
   if (view.masterReplacement !== undefined) yield run(SECTIONS.masterReplacement, [view.masterReplacement]);
   if (view.requestedReplacement !== undefined) yield run(SECTIONS.requestedReplacement, [view.requestedReplacement]);
   if (view.backups !== NO_BACKUPS) yield run(SECTIONS.backups, [view.backups]);
+  if (view.ancestry !== NO_ANCESTRY) yield run(SECTIONS.ancestry, [view.ancestry]);
   if (view.lastOnlyKeyspace !== "") yield run(SECTIONS.lastOnlyKeyspace, [view.lastOnlyKeyspace]);
   for (const { name, growth } of view.keyspaces.values())
     if (growth !== undefined) yield run(SECTIONS.growth, [[name, growth]]);

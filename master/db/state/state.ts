@@ -11,6 +11,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import type { ShardLimits } from "../../../shared/types/shard-limits.js";
+import { type AncestryRecord, NO_ANCESTRY } from "./ancestry.js";
 import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
@@ -37,6 +38,7 @@ export interface MasterStateView {
   readonly revision: number;
   /** 0 if the deployment is not initialised. */
   readonly deploymentId: number;
+  readonly ancestry: AncestryRecord;
   readonly featureLevel: number;
   /**
    * The last lineage of shard 0 that an operator has confirmed. While the current lineage is higher, for example after
@@ -110,6 +112,7 @@ export interface MasterStateView {
 export class MasterState {
   revision = 0;
   deploymentId = 0;
+  ancestry: AncestryRecord = NO_ANCESTRY;
   featureLevel = 1;
   confirmedLineage = 0;
   nextShardId = 1;
@@ -231,6 +234,7 @@ export class MasterState {
     return {
       revision: this.revision,
       deploymentId: this.deploymentId,
+      ancestry: this.ancestry,
       featureLevel: this.featureLevel,
       confirmedLineage: this.confirmedLineage,
       nextShardId: this.nextShardId,

@@ -3,6 +3,7 @@
  * implementation uses NATS. Masters are optional: a host without a reachable master continues to serve.
  */
 
+import type { Ancestry } from "../../../shared/types/deployment.js";
 import type { NodeHostInfo } from "../../../shared/types/host-report.js";
 import type { HostRequest, HostResult } from "../../../shared/types/host-request.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -87,6 +88,8 @@ export interface MasterClientHost {
    * report was sent.
    */
   learnLimits?(limits: readonly AssignedLimits[], askedMs: number): void;
+  /** Tells the host which clients it may serve. @internal */
+  learnAncestry?(ancestry: Ancestry): void;
 }
 
 /**

@@ -4,12 +4,14 @@
  * Invariants: a limit only rejects a call before it reaches the log or the state machine. It never changes what an
  * entry does, and it is no shortage of the host (../capacity/), so it moves no leader and no replica.
  */
+
 import { APPLIES_COMMAND_BATCHES, decodeCommandBatch } from "../../../shared/codec/command-batch.js";
 import { shareOfLimits } from "../../../shared/codec/limit-shares.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
 import { type DeletionAwareStateMachine, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
+import { AWAITS_RESTORE_TEXT } from "../../../shared/types/deployment.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import {
   type AssignedLimits,
@@ -61,6 +63,7 @@ export class ShardLimiter implements CallLimiter {
   readonly #replica: LimitedReplica;
   readonly #deps: ShardLimiterDeps;
   #isShare = false;
+  #awaitsRestore = false;
   #limits: ShardLimits = {};
   rate: CallRate | undefined;
   isKeyspaceDeleted = false;
@@ -83,6 +86,7 @@ export class ShardLimiter implements CallLimiter {
     this.#limits = shareOfLimits(assigned);
     this.#isShare = assigned.slots > 0;
     this.isKeyspaceDeleted = assigned.isKeyspaceDeleted === true;
+    this.#awaitsRestore = assigned.awaitsRestore === true;
     this.#errors.clear();
     const perSecond = this.#limits.maxCallsPerSecond;
     if (perSecond === this.rate?.perSecond) return;
@@ -224,6 +228,7 @@ export class ShardLimiter implements CallLimiter {
   }
 
   #describe(code: LimitErrorCode): string {
+    if (this.#awaitsRestore) return AWAITS_RESTORE_TEXT;
     const { maxBytes = 0, maxCallsPerSecond = 0, access } = this.#limits;
     const shard = `shard ${this.#replica.shardId}`;
     if (code === "DL_ERR_ACCESS_LIMIT")

@@ -2,9 +2,10 @@
 
 import { type Access, openHostChannel } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
+import { type KnownDeployment, NO_DEPLOYMENT } from "../../types/deployment.js";
 import type { HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
-import { NODE_HOST_SERVICE } from "../../wire/index.js";
+import { ancestryFromWire, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { HostCallSender } from "./call-sender.js";
 import type { MonitoredHostConnection } from "./monitored-connection.js";
 import { HEALTHY_RESPONSE_MAX_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
@@ -46,10 +47,13 @@ export async function fetchHostIdentity(
 }
 
 /**
- * Asks a host which deployment it belongs to. Resolves to 0 if the host names no deployment. Rejects with an OpError if
+ * Asks a host which deployment it belongs to. The id is 0 if the host names no deployment. Rejects with an OpError if
  * the host does not answer. The connection stays open unless `signal` aborts.
  */
-export async function fetchHostDeploymentId(connection: MonitoredHostConnection, signal: AbortSignal): Promise<number> {
+export async function fetchHostDeployment(
+  connection: MonitoredHostConnection,
+  signal: AbortSignal,
+): Promise<KnownDeployment> {
   const link = new HostCallSender(connection);
   // Each call gets a separate derived signal, because Node warns about many listeners on a single signal.
   const limit = { timeoutMs: HOST_CONNECT_TIMEOUT_MS, signal: AbortSignal.any([signal]) };
@@ -57,11 +61,12 @@ export async function fetchHostDeploymentId(connection: MonitoredHostConnection,
   limit.signal.addEventListener("abort", close);
   try {
     if (signal.aborted) close();
-    return (await link.call(NODE_HOST_SERVICE.ping, {}, limit)).deploymentId;
+    const { deploymentId, ancestry } = await link.call(NODE_HOST_SERVICE.ping, {}, limit);
+    return { deploymentId, ...ancestryFromWire(ancestry) };
   } catch (error) {
     // Other errors can be ignored here, because the next call to this host gets them again.
     if (isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT")) throw error;
-    return 0;
+    return NO_DEPLOYMENT;
   } finally {
     limit.signal.removeEventListener("abort", close);
   }

@@ -3,7 +3,7 @@
  * an effect. HostClient never retries. ShardClient retries where that is safe.
  */
 
-import { Access, type ClientAccess } from "../../access/index.js";
+import { Access, type ClientAccess, DeploymentPin } from "../../access/index.js";
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { type BytesInput, copyInputBytes, inputListToBytes, inputToBytes } from "../../input/input-bytes.js";
@@ -132,7 +132,9 @@ export class HostClient {
   constructor(address: string, access: Access, link: HostCallSender);
   constructor(address: string, access: ClientAccess | Access = {}, link?: HostCallSender) {
     this.address = address;
-    this.#link = link ?? new HostCallSender(new MonitoredHostConnection(address, Access.of(access)));
+    this.#link =
+      link ??
+      new HostCallSender(new MonitoredHostConnection(address, Access.of(access), undefined, new DeploymentPin()));
   }
 
   /** @internal */

@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { NodeHost } from "../../../nodehost/index.js";
+import { type MasterClientFactory, NodeHost, type NodeHostOptions } from "../../../nodehost/index.js";
+import { SimBroker } from "../../../nodehost/testkit/bus/sim-broker.js";
 import { CutHosts } from "../../../test/kit/cut-hosts.js";
 import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
@@ -10,13 +11,18 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
+import { type KnownDeployment, newDevDeploymentId } from "../../types/deployment.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 import { HostFinder } from "./host-finder.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 /** What each address answers: a deployment, or 0 for none. "down" fails immediately, and "silent" never answers. */
-type World = Record<string, number | "down" | "silent">;
+type World = Record<string, number | KnownDeployment | "down" | "silent">;
+
+function deployment(deploymentId: number, foundingId = 0, ...ancestors: KnownDeployment[]): KnownDeployment {
+  return { deploymentId, foundingId, ancestors };
+}
 
 function finderOf(world: World, seeds = Object.keys(world)) {
   const warnings: string[] = [];
@@ -26,11 +32,12 @@ function finderOf(world: World, seeds = Object.keys(world)) {
     ask: async (address) => {
       const answer = world[address] ?? "down";
       if (answer === "down") throw new OpError("DL_ERR_UNREACHABLE", address);
-      return answer === "silent" ? await new Promise(() => {}) : answer;
+      if (answer === "silent") return await new Promise(() => {});
+      return typeof answer === "number" ? deployment(answer) : answer;
     },
     known: () => Object.keys(world),
     onError: () => {},
-    onDeployment: (deploymentId, isMove) => told.push(`${deploymentId}${isMove ? " moved" : ""}`),
+    onDeployment: ({ deploymentId }, isMove) => told.push(`${deploymentId}${isMove ? " moved" : ""}`),
     warn: (text) => warnings.push(text),
   });
   const round = async (): Promise<string> => {
@@ -45,7 +52,7 @@ test("the client follows most seeds and warns once of the others; a host that na
   const { round, warnings, told } = finderOf({ a: 7, b: 7, c: 9, d: 0, e: "down" });
   assert.deepEqual([await round(), await round(), told], ["abd", "abd", ["7"]]);
   assert.equal(warnings.length, 1);
-  assert.match(warnings[0] ?? "", /does not use c: it belongs to deployment 9, and the client talks to deployment 7/);
+  assert.match(warnings[0] ?? "", /does not use c: it belongs to deployment 9, but the client talks to deployment 7/);
 });
 
 test("without a majority it fails with both ids, and a seed that is named twice has one vote", async () => {
@@ -57,10 +64,10 @@ test("without a majority it fails with both ids, and a seed that is named twice 
 
 test("a silent seed is waited for only for a while", async () => {
   const { finder } = finderOf({ a: 7, b: "silent" });
-  assert.deepEqual([(await finder.candidates().next()).value, finder.deploymentId], ["a", 7]);
+  assert.deepEqual([(await finder.candidates().next()).value, finder.deployment.deploymentId], ["a", 7]);
 });
 
-test("the client moves only when no host of its deployment answers, and most of all seeds name one new one", async () => {
+test("the client moves only when no host of its deployment answers, and most of all seeds name one successor", async () => {
   const world: World = { a: 7, b: 7, c: 7, x: 7 };
   const { round, warnings, told } = finderOf(world, ["a", "b", "c"]);
   await round();
@@ -68,17 +75,62 @@ test("the client moves only when no host of its deployment answers, and most of 
     Object.assign(world, change);
     return round();
   };
-  assert.equal(await roundWith({ a: 9, b: 9, c: 9 }), "x", "a host that is no seed still answers");
+  const [eight, nine] = [deployment(8, 0, deployment(7)), deployment(9, 0, deployment(7))];
+  assert.equal(await roundWith({ a: nine, b: nine, c: nine }), "x", "a host that is no seed still answers");
   assert.equal(await roundWith({ b: "down", c: "down", x: "down" }), "", "one stranger, while the others are off");
-  assert.equal(await roundWith({ b: 8 }), "");
-  assert.equal(await roundWith({ c: 9 }), "ac");
+  assert.equal(await roundWith({ b: eight }), "");
+  assert.equal(await roundWith({ c: nine }), "ac");
   assert.deepEqual(told, ["7", "9 moved"]);
-  assert.match(warnings.at(-1) ?? "", /no host of deployment 7 answers, and most seeds belong to deployment 9/);
+  assert.match(warnings.at(-1) ?? "", /no host of deployment 7 answers, and most seeds belong to its successor 9/);
 });
 
-async function openHost(t: TestContext, deploymentId: number, apiAddress = "127.0.0.1:0"): Promise<NodeHost> {
+test("the client stays away from a deployment that was not restored from its own, also if it has the same id", async () => {
+  const own = deployment(7, 70);
+  const world: World = { a: own, b: own };
+  const { round, warnings, told } = finderOf(world);
+  const roundWith = (found: KnownDeployment): Promise<string> => {
+    Object.assign(world, { a: found, b: found });
+    return round();
+  };
+  await round();
+  const dev = deployment(newDevDeploymentId(REAL_CLIENT_ENV.random));
+  for (const other of [deployment(9, 90), deployment(7, 71), deployment(9, 90, deployment(7, 71)), dev])
+    assert.equal(await roundWith(other), "");
+  assert.match(warnings.at(-1) ?? "", /--successor-of 7$/);
+  assert.equal(await roundWith(deployment(7)), "ab", "a host that has not heard from its masters since an upgrade");
+  assert.equal(await roundWith(own), "ab", "the data is back");
+  assert.equal(await roundWith(deployment(7, 72, own, deployment(7, 71))), "ab");
+  assert.deepEqual(told, ["7", "7 moved"]);
+});
+
+test("a client of drumline dev moves to the next one, and to nothing else", async () => {
+  const [first, second] = [1, 2].map((n) => newDevDeploymentId({ hex: () => `${n}` }));
+  const world: World = { a: first ?? 0, b: first ?? 0 };
+  const { round, told } = finderOf(world);
+  await round();
+  for (const next of [9, second]) {
+    Object.assign(world, { a: next, b: next });
+    await round();
+  }
+  assert.deepEqual(told, [`${first}`, `${second} moved`]);
+});
+
+/** The options of a host whose masters say that it succeeds deployment 7. */
+function successorOptions(): Partial<NodeHostOptions> {
+  const nats = new SimBroker({ env: createSteadyEnv() }).createBus("host");
+  const client: MasterClientFactory = (host) => ({
+    name: "test",
+    stop: async () => {},
+    getDeploymentId: async () => 9,
+    sendNodeHostInfo: async () => host.learnAncestry?.(deployment(9, 90, deployment(7))),
+    handleMasterRequests: async () => {},
+  });
+  return { deploymentId: 9, master: { nats, client } };
+}
+
+async function openHost(t: TestContext, deploymentId: number): Promise<NodeHost> {
   const options = { raftAddress: "127.0.0.1:0", dataDir: await tempDir(), env: createSteadyEnv() };
-  const host = await NodeHost.open({ ...options, apiAddress, deploymentId });
+  const host = await NodeHost.open({ ...options, apiAddress: "127.0.0.1:0", deploymentId });
   t.after(() => host.close());
   return host;
 }
@@ -116,7 +168,7 @@ test("after a restore the client moves with a warning, forgets the old shards, a
   const rejections = open.map((call) => assert.rejects(call, ended));
   const { apiAddress } = world.outsider;
   await Promise.all([world.outsider.close(), world.hosts.close()]);
-  await openHost(t, 9, apiAddress);
+  await Hosts.open(t, 1, { apiAddress, ...successorOptions() });
   await Promise.all(rejections);
   assert.equal(registry.shards.size, 0);
   assert.match(String(warnings.mock.calls.at(-1)?.arguments[0]), /moves to another deployment/);
@@ -134,7 +186,7 @@ test("after a move, neither a shard id nor a session of the old deployment reach
   const unread = shards.watch(SHARD, "x");
   const { apiAddress } = world.outsider;
   await Promise.all([world.outsider.close(), world.hosts.close()]);
-  const stranger = await Hosts.open(t, 1, { apiAddress, deploymentId: 9 });
+  const stranger = await Hosts.open(t, 1, { apiAddress, ...successorOptions() });
   await stranger.startKv(1);
   await stranger.put(0, "a", "own");
   await eventually("the client has moved", () => registry.highestFormerShardId > 0);

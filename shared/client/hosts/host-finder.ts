@@ -7,12 +7,20 @@
  * - The client starts with the deployment that most of the answering seeds report. A host that reports no deployment is
  *   accepted.
  * - The client switches to another deployment only if no host of its current deployment answers, and a majority of all
- *   seeds report the same new deployment.
+ *   seeds report the same successor of that deployment.
  */
 
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
+import {
+  type DeploymentRef,
+  describeOtherDeployment,
+  type KnownDeployment,
+  mayBeSameDeployment,
+  NO_DEPLOYMENT,
+  succeedsDeployment,
+} from "../../types/deployment.js";
 import { shuffled } from "./host-ranking.js";
 import { HEALTHY_RESPONSE_MAX_MS } from "./timing.js";
 
@@ -25,21 +33,21 @@ const GROUP_HOSTS = 16;
 /** The callbacks with which a `HostFinder` asks hosts for their deployment, and reports what it finds. */
 export interface HostFinderOptions {
   readonly env: ClientEnv;
-  /**
-   * Resolves to the deployment id of a host, or to 0 if the host reports no deployment. Rejects if the host does not
-   * answer.
-   */
-  ask(address: string): Promise<number>;
+  /** Resolves to the deployment of a host, whose id is 0 if it reports none. Rejects if the host does not answer. */
+  ask(address: string): Promise<KnownDeployment>;
   /** The addresses in the registry. */
   known(): readonly string[];
   onError(error: OpError): void;
-  /** Called when the deployment is chosen. `isMove` is true if the client has switched from another deployment. */
-  onDeployment(deploymentId: number, isMove: boolean): void;
+  /**
+   * Called when the deployment is chosen, and when its founding id becomes known. `isMove` is true if the client has
+   * switched from another deployment.
+   */
+  onDeployment(deployment: DeploymentRef, isMove: boolean): void;
   warn(text: string): void;
 }
 
-/** The deployment id that each host has reported, by the host's address, in the order of the answers. */
-type Answers = Map<string, number>;
+/** The deployment that each host has reported, by the host's address, in the order of the answers. */
+type Answers = Map<string, KnownDeployment>;
 
 /** Finds hosts that answer and belong to the client's deployment, starting with the configured addresses (seeds). */
 export class HostFinder {
@@ -47,28 +55,27 @@ export class HostFinder {
   readonly #options: HostFinderOptions;
   /**
    * The hosts that have already caused a warning because they belong to another deployment. Maps each host's address to
-   * its deployment id.
+   * its deployment.
    */
-  readonly #warned: Answers = new Map();
-  #deploymentId = 0;
+  readonly #warned = new Map<string, DeploymentRef>();
+  #own: DeploymentRef = NO_DEPLOYMENT;
 
   constructor(seeds: readonly string[], options: HostFinderOptions) {
     this.#seeds = [...new Set(seeds)];
     this.#options = options;
   }
 
-  /** The id of the client's deployment, or 0 while no host has reported a deployment. */
-  get deploymentId(): number {
-    return this.#deploymentId;
+  /** The client's deployment. Its id is 0 while no host has reported a deployment. */
+  get deployment(): DeploymentRef {
+    return this.#own;
   }
 
-  /**
-   * True if the client may use a host that reports this deployment id. If the client has no deployment yet, it adopts
-   * `deploymentId`.
-   */
-  accepts(deploymentId: number): boolean {
-    if (this.#deploymentId === 0 && deploymentId !== 0) this.#take(deploymentId);
-    return deploymentId === 0 || deploymentId === this.#deploymentId;
+  /** True if the client may use a host that reports this deployment. The client adopts the ids that it still lacks. */
+  accepts(found: DeploymentRef): boolean {
+    if (this.#isOther(found)) return false;
+    const { deploymentId, foundingId } = this.#own;
+    if (found.deploymentId > deploymentId || found.foundingId > foundingId) this.#take(found, false);
+    return true;
   }
 
   /**
@@ -88,24 +95,25 @@ export class HostFinder {
       this.#options.env.random,
     );
     if (suspect !== undefined && !others.includes(suspect)) others.unshift(suspect);
-    if (this.#deploymentId === 0 && seeds.length === 1 && others.length === 0) return yield* seeds;
+    if (this.#own.deploymentId === 0 && seeds.length === 1 && others.length === 0) return yield* seeds;
     const ofSeeds = this.#survey(seeds);
-    if (this.#deploymentId === 0) await this.#choose(ofSeeds);
+    if (this.#own.deploymentId === 0) await this.#choose(ofSeeds);
     let isAnswered = false;
     for (let survey = ofSeeds; ; survey = this.#survey(others.splice(0, GROUP_HOSTS))) {
       for await (const address of survey.addresses()) {
-        if (!this.accepts(survey.answers.get(address) ?? 0)) continue;
+        if (!this.accepts(survey.answers.get(address) ?? NO_DEPLOYMENT)) continue;
         isAnswered = true;
         yield address;
       }
       if (others.length === 0) break;
     }
-    const next = majorityOf(ofSeeds.answers, this.#seeds.length);
+    const successors = new Map([...ofSeeds.answers].filter(([, found]) => succeedsDeployment(found, this.#own)));
+    const next = majorityOf(successors, this.#seeds.length);
     if (isAnswered || next === undefined) return;
-    const why = `no host of deployment ${this.#deploymentId} answers, and most seeds belong to deployment ${next}`;
+    const why = `no host of deployment ${this.#own.deploymentId} answers, and most seeds belong to its successor ${next.deploymentId}`;
     this.#options.warn(`The client moves to another deployment, as after a restore: ${why}`);
-    this.#take(next);
-    for (const [address, deploymentId] of ofSeeds.answers) if (deploymentId === next) yield address;
+    this.#take(next, true);
+    for (const [address, found] of successors) if (mayBeSameDeployment(found, next)) yield address;
   }
 
   async #choose(survey: Survey): Promise<void> {
@@ -120,18 +128,18 @@ export class HostFinder {
       pause(this.#options.env.timers, HEALTHY_RESPONSE_MAX_MS, done.signal),
     ]);
     done.abort();
-    const named = [...answers].filter(([, deploymentId]) => deploymentId !== 0);
+    const named = [...answers].filter(([, { deploymentId }]) => deploymentId !== 0);
     if (named.length === 0) return;
     const chosen = majorityOf(answers, named.length);
     if (chosen === undefined) {
-      const list = named.map(([address, deploymentId]) => `${address} belongs to deployment ${deploymentId}`);
+      const list = named.map(([address, { deploymentId }]) => `${address} belongs to deployment ${deploymentId}`);
       throw new OpError(
         "DL_ERR_DEPLOYMENT_MISMATCH",
         `${list.sort().join(", ")}: all addresses must be hosts of one deployment`,
       );
     }
-    this.#take(chosen);
-    for (const [address, deploymentId] of named) this.#warnOfOtherDeployment(address, deploymentId);
+    this.#take(chosen, false);
+    for (const [address, found] of named) this.#warnOfOtherDeployment(address, found);
   }
 
   #survey(addresses: readonly string[]): Survey {
@@ -139,9 +147,9 @@ export class HostFinder {
     // the clients over the hosts.
     return new Survey(shuffled(addresses, this.#options.env.random), async (address) => {
       try {
-        const deploymentId = await this.#options.ask(address);
-        this.#warnOfOtherDeployment(address, deploymentId);
-        return deploymentId;
+        const found = await this.#options.ask(address);
+        this.#warnOfOtherDeployment(address, found);
+        return found;
       } catch (error) {
         this.#options.onError(isOpError(error) ? error : new OpError("DL_ERR_MALFORMED", address, { cause: error }));
         return undefined;
@@ -149,18 +157,20 @@ export class HostFinder {
     });
   }
 
-  #take(deploymentId: number): void {
-    const isMove = this.#deploymentId !== 0;
-    this.#deploymentId = deploymentId;
-    this.#options.onDeployment(deploymentId, isMove);
+  #take({ deploymentId, foundingId }: DeploymentRef, isMove: boolean): void {
+    this.#own = { deploymentId, foundingId };
+    this.#options.onDeployment(this.#own, isMove);
   }
 
-  #warnOfOtherDeployment(address: string, deploymentId: number): void {
-    const own = this.#deploymentId;
-    if (own === 0 || deploymentId === 0 || deploymentId === own || this.#warned.get(address) === deploymentId) return;
-    this.#warned.set(address, deploymentId);
-    const what = `it belongs to deployment ${deploymentId}, and the client talks to deployment ${own}`;
-    this.#options.warn(`The client does not use ${address}: ${what}. Was that machine reinstalled?`);
+  #isOther(found: DeploymentRef): boolean {
+    return this.#own.deploymentId !== 0 && found.deploymentId !== 0 && !mayBeSameDeployment(found, this.#own);
+  }
+
+  #warnOfOtherDeployment(address: string, found: KnownDeployment): void {
+    if (!this.#isOther(found) || succeedsDeployment(found, this.#own)) return;
+    if (mayBeSameDeployment(this.#warned.get(address) ?? NO_DEPLOYMENT, found)) return;
+    this.#warned.set(address, found);
+    this.#options.warn(`The client does not use ${address}: it ${describeOtherDeployment(found, this.#own)}`);
   }
 }
 
@@ -171,11 +181,11 @@ class Survey {
   #waiting: (() => void)[] = [];
 
   /** `ask` resolves to undefined if the host does not answer. */
-  constructor(addresses: readonly string[], ask: (address: string) => Promise<number | undefined>) {
+  constructor(addresses: readonly string[], ask: (address: string) => Promise<KnownDeployment | undefined>) {
     this.#open = addresses.length;
     for (const address of addresses) {
-      void ask(address).then((deploymentId) => {
-        if (deploymentId !== undefined) this.answers.set(address, deploymentId);
+      void ask(address).then((found) => {
+        if (found !== undefined) this.answers.set(address, found);
         this.#open -= 1;
         for (const wake of this.#waiting.splice(0)) wake();
       });
@@ -198,8 +208,10 @@ class Survey {
   }
 }
 
-/** Returns the deployment id that more than half of `count` hosts have reported, if there is such an id. */
-function majorityOf(answers: Answers, count: number): number | undefined {
-  const named = [...answers.values()].filter((deploymentId) => deploymentId !== 0);
-  return named.find((deploymentId) => 2 * named.filter((other) => other === deploymentId).length > count);
+/** Returns the deployment that more than half of `count` hosts have reported, if there is one. */
+function majorityOf(answers: Answers, count: number): DeploymentRef | undefined {
+  const named = [...answers.values()].filter(({ deploymentId }) => deploymentId !== 0);
+  // Answers with a founding id come first, because an answer without one agrees with all that have its deployment id.
+  named.sort((a, b) => b.foundingId - a.foundingId);
+  return named.find((one) => 2 * named.filter((other) => mayBeSameDeployment(one, other)).length > count);
 }

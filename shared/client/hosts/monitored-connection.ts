@@ -3,7 +3,7 @@
  * `HostCallSender`s can share one `MonitoredHostConnection`.
  */
 
-import { type Access, clientEnvOf, type HostChannel, openHostChannel } from "../../access/index.js";
+import { type Access, clientEnvOf, type DeploymentPin, type HostChannel, openHostChannel } from "../../access/index.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { errorDetailOf, isOpError, OpError } from "../../errors.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
@@ -36,10 +36,10 @@ export class MonitoredHostConnection {
    * Passing `onSilent` has a second effect: calls stop waiting for this host while it is silent. So pass it only if the
    * calls can go to other hosts instead.
    */
-  constructor(address: string, access: Access, onSilent?: () => void) {
+  constructor(address: string, access: Access, onSilent?: () => void, pin?: DeploymentPin) {
     this.address = address;
     this.env = clientEnvOf(access);
-    this.channel = openHostChannel(address, access);
+    this.channel = openHostChannel(address, access, pin);
     this.liveness = new HostLivenessMonitor(this.env, {
       ping: () => this.#ping(),
       hadTraffic: this.channel.watchTraffic(),

@@ -6,7 +6,7 @@
  * Invariant: all calls are reads or idempotent, so that it is always safe to try another master.
  */
 import type { Client } from "@grpc/grpc-js";
-import { type Access, GrpcClient } from "../../access/index.js";
+import { type Access, type DeploymentPin, GrpcClient } from "../../access/index.js";
 import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { callServerStreaming, callUnary, connectOrGetError, type Method } from "../../wire/index.js";
@@ -29,9 +29,9 @@ export class MasterCallSender {
   #isClosed = false;
 
   /** `addresses` lists the host:port of each master's gRPC API, in the order in which the masters are tried. */
-  constructor(addresses: readonly string[], access: Access) {
+  constructor(addresses: readonly string[], access: Access, pin?: DeploymentPin) {
     this.addresses = addresses;
-    this.#clients = addresses.map((address) => ({ address, client: new GrpcClient(address, access) }));
+    this.#clients = addresses.map((address) => ({ address, client: new GrpcClient(address, access, pin) }));
   }
 
   async call<Sent, ReplyGot>(
@@ -111,8 +111,8 @@ class Failures {
   readonly #addresses: readonly string[];
   busy: OpError | undefined;
   /**
-   * The first permission error. The remaining masters are still tried after it, because a master with a wrong `tlsCa`
-   * refuses callers that the other masters accept.
+   * The first refusal of this caller. The remaining masters are still tried after it, because a master with a wrong
+   * `tlsCa`, or of another deployment, refuses callers that the other masters accept.
    */
   #denied: OpError | undefined;
   #unreachable: OpError | undefined;
@@ -135,7 +135,8 @@ class Failures {
     if (!isOpError(error)) throw error;
     if (error.code === "DL_ERR_UNREACHABLE") this.#unreachable ??= this.#noMaster(address, error);
     else if (error.code === "DL_ERR_TLS") this.#unreachable = error;
-    else if (error.code === "DL_ERR_PERMISSION_DENIED") this.#denied ??= error;
+    else if (error.code === "DL_ERR_PERMISSION_DENIED" || error.code === "DL_ERR_DEPLOYMENT_MISMATCH")
+      this.#denied ??= error;
     else if (error.code === "DL_ERR_NOT_LEADER" || (error.outcome === "rejected" && error.retryable)) this.busy = error;
     else throw error;
   }

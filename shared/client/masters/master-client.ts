@@ -2,7 +2,8 @@
  * MasterClient manages the shards, the hosts and the masters of a deployment. The command line is built on
  * MasterClient, so both have the same calls, access roles and errors.
  */
-import { Access, type ClientAccess } from "../../access/index.js";
+
+import { Access, type ClientAccess, DeploymentPin } from "../../access/index.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
@@ -10,6 +11,7 @@ import { isApiAddress, splitCommaList } from "../../input/host-port.js";
 import { CALL_OPTIONS, SIGNAL_OPTIONS } from "../../input/option-table.js";
 import { pick } from "../../pick.js";
 import { pluralize } from "../../text/count.js";
+import type { DeploymentRef } from "../../types/deployment.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
@@ -52,6 +54,7 @@ import type {
   ChangeKeyspaceOptions,
   ChangeShardOptions,
   ChangeShardsOptions,
+  ConfirmDeploymentOptions,
   ConfirmRecoveryOptions,
   CreateKeyspaceOptions,
   CreateShardOptions,
@@ -122,7 +125,7 @@ export class MasterClient {
     if (wrong !== undefined) {
       throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
     }
-    this.#link = new MasterLink(new MasterCallSender(list, Access.of(access)), options);
+    this.#link = new MasterLink(new MasterCallSender(list, Access.of(access), new DeploymentPin()), options);
     this.detailed = new DetailedMasterCalls(this.#link);
     this.backups = new BackupCalls(this.#link);
   }
@@ -305,6 +308,26 @@ export class MasterClient {
   async moveLeader(shard: ShardRef, host: string, options?: OrderOptions): Promise<void> {
     MASTER_OPTIONS.admin.check("moveLeader", options);
     await this.detailed.moveLeader(shard, host, options);
+  }
+
+  /**
+   * Lets a new deployment serve the application's calls, although `backupDir` has backups of an earlier one. With
+   * `successorOf`, the running clients of those deployments move to this one. Resolves to the effects, as lines of text.
+   */
+  async confirmDeployment(options?: ConfirmDeploymentOptions): Promise<readonly string[]> {
+    MASTER_OPTIONS.confirmDeployment.check("MasterClient", options);
+    const { successorOf = [], ...rest } = options ?? {};
+    return await this.addAncestors(
+      successorOf.map((deploymentId) => ({ deploymentId, foundingId: 0 })),
+      rest,
+    );
+  }
+
+  /** Like `confirmDeployment`, for ancestors whose founding ids are known. @internal */
+  async addAncestors(ancestors: readonly DeploymentRef[], options: OrderOptions): Promise<readonly string[]> {
+    const ask = this.#link.ask(options, MASTER_OPTIONS.confirmDeployment);
+    const request = { ancestors: [...ancestors], ...auditAndDryRunFields(options) };
+    return (await ask(MASTER_SERVICE.confirmDeployment, request)).plan;
   }
 
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */

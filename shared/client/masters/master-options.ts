@@ -92,6 +92,10 @@ export const MASTER_OPTIONS = {
     planHash: STRING,
   }),
   confirm: new OptionTable<Client.ConfirmRecoveryOptions>({ ...ADMIN, deploymentId: NUMBER, lineage: NUMBER }),
+  confirmDeployment: new OptionTable<Client.ConfirmDeploymentOptions>({
+    ...ADMIN,
+    successorOf: listOf(integerFrom(1), "an array of deployment ids"),
+  }),
   backup: new OptionTable<Client.BackupOptions>({
     ...CALL_RULES,
     to: STRING,

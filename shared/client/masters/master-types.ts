@@ -577,6 +577,12 @@ export interface ConfirmRecoveryOptions extends OrderOptions {
   readonly lineage?: number;
 }
 
+/** Options of `confirmDeployment`. */
+export interface ConfirmDeploymentOptions extends OrderOptions {
+  /** The ids of the deployments whose data this one has taken over, for example by the import of an archive. */
+  readonly successorOf?: readonly number[];
+}
+
 /** Result of `confirmRecovery`. `confirmed` is false if there was nothing to confirm, and in a dry run. */
 export interface MastersRecovery {
   readonly deploymentId: number;

@@ -113,6 +113,8 @@ export interface ClientViewOfHosts {
   onAnswer(shardId: ShardId, address: string, from: ReadFrom): void;
   onUnreachable(address: string): void;
   onTimeout(shardId: ShardId, address: string): void;
+  /** Called when a shard says that it is sealed, so that the registry should soon show its replacement. */
+  onSealed?(shardId: ShardId): void;
   /**
    * Drops the cached addresses of the shard. It is called when no host served the shard, because the addresses may then
    * be outdated.
@@ -267,6 +269,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     void Promise.resolve().then(() => {
       const host = this.#asked[this.#position];
       if (host !== undefined && isUnreached(error)) this.#hosts.onUnreachable(host.address);
+      if (isOpError(error) && error.code === "DL_ERR_SHARD_SEALED") this.#hosts.onSealed?.(this.#shardId);
       this.#onError(this.#asked, this.#position, error);
     });
   }

@@ -13,7 +13,7 @@
  */
 
 import { Metadata } from "@grpc/grpc-js";
-import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
+import { Access, type ClientAccess, clientEnvOf, DeploymentPin, nameDeployment } from "../../access/index.js";
 import { BATCHING_PROPOSER, type BatchingProposer } from "../../codec/command-batch.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
@@ -23,10 +23,11 @@ import { checkShardName } from "../../input/shard-name.js";
 import { isShardOperationCall, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import { canRetryOnAnotherHost } from "../../retry.js";
+import type { DeploymentRef } from "../../types/deployment.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import { DEPLOYMENT_METADATA_KEY, NODE_HOST_SERVICE } from "../../wire/index.js";
+import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import {
   type AttemptOptions,
   createAttemptTimeLimits,
@@ -160,7 +161,7 @@ export class ShardClient {
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#unfollow = isRegistry(route)
       ? [
-          route.followDeployment((id, isMove) => this.#onDeployment(id, isMove)),
+          route.followDeployment((deployment, isMove) => this.#onDeployment(deployment, isMove)),
           route.followLeaders((shardId, formerAddress) => this.#onNewLeader(shardId, formerAddress)),
           route.directory.followDeletions((shardId) => this.#onDeleted(shardId)),
         ]
@@ -366,8 +367,9 @@ export class ShardClient {
   host(address: string): HostClient {
     let client = this.#clients.get(address);
     if (client === undefined) {
-      const connection = new MonitoredHostConnection(address, this.#access, () => this.#checkHosts());
       const route = this.#route;
+      const pin = isRegistry(route) ? undefined : new DeploymentPin();
+      const connection = new MonitoredHostConnection(address, this.#access, () => this.#checkHosts(), pin);
       if (isRegistry(route))
         connection.liveness.leaderNews = { onQuiet: () => route.checkHost(), onOverdue: () => route.leaveQuietHost() };
       client = new HostClient(address, this.#access, new HostCallSender(connection, this.#metadata));
@@ -415,7 +417,7 @@ export class ShardClient {
    * registry does that automatically. @internal
    */
   expectDeployment(deploymentId: number): void {
-    this.#metadata.set(DEPLOYMENT_METADATA_KEY, String(deploymentId));
+    nameDeployment(this.#metadata, { deploymentId, foundingId: 0 });
   }
 
   /** Returns a promise that rejects if the shard id may be from a former deployment, and otherwise undefined. */
@@ -539,6 +541,9 @@ export class ShardClient {
         this.#ranking.onUnreachable(address);
         if (isRegistry(this.#route)) this.#route.hurry();
       },
+      onSealed: (shardId) => {
+        if (isRegistry(this.#route)) this.#route.directory.refresh(shardId);
+      },
       onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
       deletionOf: (shardId) => (isRegistry(this.#route) ? this.#route.directory.deletionOf(shardId) : undefined),
@@ -554,8 +559,8 @@ export class ShardClient {
     this.#known.clear();
   }
 
-  #onDeployment(deploymentId: number, isMove: boolean): void {
-    this.expectDeployment(deploymentId);
+  #onDeployment(deployment: DeploymentRef, isMove: boolean): void {
+    nameDeployment(this.#metadata, deployment);
     if (isRegistry(this.#route)) this.#highestFormerShardId = this.#route.highestFormerShardId;
     if (!isMove) {
       // The deployment id is known now, so open the call streams. A stream sends the id only once, when it opens, so a

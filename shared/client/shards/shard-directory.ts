@@ -82,6 +82,11 @@ export class ShardDirectory {
     return undefined;
   }
 
+  /** Asks the masters about a shard, which shows whether the followed host still hears from them. */
+  refresh(shardId: ShardId): void {
+    void this.#presenceOf({ shardId });
+  }
+
   /** Calls the listener when `deletionOf` has found a shard to be deleted. Returns the function that unsubscribes. */
   followDeletions(listener: (shardId: ShardId) => void): () => void {
     this.#deletionListeners.add(listener);

@@ -10,7 +10,13 @@ import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
 import type { RegistryChange, RegistryHost } from "../../types/registry.js";
-import { createGrpcHandlers, type GrpcHandlers, NODE_HOST_SERVICE, registryChangeToWire } from "../../wire/index.js";
+import {
+  createGrpcHandlers,
+  type GrpcHandlers,
+  NODE_HOST_SERVICE,
+  presenceToWire,
+  registryChangeToWire,
+} from "../../wire/index.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 
 /** On a busy machine elections may take long. */
@@ -31,12 +37,13 @@ function clientOf(t: TestContext, registry: ShardRegistry): ShardClient {
 
 /**
  * A host that restarts several times. `lives` is what it knows after each start, and `next` a change that follows.
- * `restart` ends the open streams.
+ * `restart` ends the open streams. `others` are the handlers of further calls.
  */
 async function restartingHost(
   t: TestContext,
   lives: readonly Partial<RegistryChange>[],
   next?: Partial<RegistryChange>,
+  others: Partial<GrpcHandlers<typeof NODE_HOST_SERVICE>> = {},
 ) {
   const nothing = { revision: 0, hosts: [], removedHostIds: [], shards: [], removedShardIds: [], isComplete: false };
   const state = { life: 0, restart: (): void => {} };
@@ -49,11 +56,12 @@ async function restartingHost(
     if (next !== undefined) yield registryChangeToWire({ ...nothing, isCurrent: true, ...next });
     await ended;
   };
-  const service = { watchRegistry: NODE_HOST_SERVICE.watchRegistry };
+  const handlers = { watchRegistry, ...others } as GrpcHandlers<typeof NODE_HOST_SERVICE>;
+  const service = Object.fromEntries(Object.entries(NODE_HOST_SERVICE).filter(([name]) => name in handlers));
   const server = new Server();
   server.addService(
     service,
-    createGrpcHandlers(service, { watchRegistry }, () => {}),
+    createGrpcHandlers(service as typeof NODE_HOST_SERVICE, handlers, () => {}),
   );
   const address = await bindServer(server, "127.0.0.1:0");
   t.after(() => server.forceShutdown());
@@ -82,24 +90,41 @@ test("shards are removed from the registry only by a host that has the complete 
   assert.deepEqual(await shardsAt(3), [2]);
 });
 
-test("a shard id that returns with another name on other hosts is refused, although the deployment id is the same", async (t) => {
+test("a shard that is renamed and moved while the client is away stays reachable by its id", async (t) => {
   const rest = { shardId: 1, app: "kv", configChangeIndex: 1, leaderReplicaId: 1, leaderTerm: 1 };
   const life = (revision: number, name: string, hostId: string) => {
     const replicas = [{ replicaId: 1, hostId, role: "voter" as const }];
     return { revision, shards: [{ ...rest, name, replicas }], isComplete: true };
   };
-  const namesake = life(5, "tenant-b", "c");
-  const moves = [life(1, "copy", "a"), life(2, "tenant-a", "a"), life(3, "tenant-a", "b")];
-  const host = await restartingHost(t, [...moves, { revision: 4, isComplete: true }, namesake, namesake]);
+  const host = await restartingHost(t, [life(1, "small", "a"), life(2, "renamed", "b"), life(2, "renamed", "b")]);
   const registry = await openRegistry(t, [host.address]);
   const client = clientOf(t, registry);
-  for (const revision of [2, 3, 4, 5]) {
-    await assert.rejects(client.read(1, QUERY, { timeoutMs: 1 }), codeIs("DL_ERR_UNREACHABLE"));
-    host.restart();
-    await eventually(`revision ${revision}`, () => registry.revision === revision);
-  }
-  await assert.rejects(client.read(1, QUERY, { timeoutMs: 1 }), codeIs("DL_ERR_DEPLOYMENT_MISMATCH"));
+  host.restart();
+  await eventually("the change has arrived", () => registry.revision === 2);
+  await assert.rejects(client.read(1, QUERY, { timeoutMs: 1 }), codeIs("DL_ERR_UNREACHABLE"));
 });
+
+for (const target of ["name", "id"]) {
+  test(`a call by ${target} to a sealed shard makes the client leave a host that does not hear from the masters`, async (t) => {
+    const hosts: RegistryHost[] = [];
+    const replicas = [{ replicaId: 1, hostId: "informed", role: "voter" as const }];
+    const shard = { name: "acme", app: "kv", configChangeIndex: 1, leaderReplicaId: 1, leaderTerm: 1, replicas };
+    const life = (shardId: number) => [{ revision: shardId, hosts, shards: [{ ...shard, shardId }], isComplete: true }];
+    const cutOff = await restartingHost(t, life(1), undefined, { getPresence: async () => ({}) });
+    const informed = await restartingHost(t, life(2), undefined, {
+      getPresence: async () => ({ presence: presenceToWire("present") }),
+      openSession: async ({ shardId }) => {
+        throw new OpError(shardId === 1 ? "DL_ERR_SHARD_SEALED" : "DL_ERR_INVALID_OPERATION", `shard ${shardId}`);
+      },
+    });
+    for (const [hostId, { address }] of Object.entries({ cutOff, informed }))
+      hosts.push({ hostId, raftAddress: address, apiAddress: address, incarnation: 1 });
+    const registry = await openRegistry(t, [cutOff.address]);
+    const opening = clientOf(t, registry).withSession(target === "id" ? 1 : "acme", LONG_TIMEOUT);
+    await assert.rejects(opening, codeIs(target === "id" ? "DL_ERR_SHARD_SEALED" : "DL_ERR_INVALID_OPERATION"));
+    await eventually("the registry has the replacement", () => registry.shardsOf({ name: "acme" })[0]?.shardId === 2);
+  });
+}
 
 test("the reply to a write names the leader, whichever host was asked", async (t) => {
   const cluster = await Hosts.open(t, 3, { apiAddress: "127.0.0.1:0", apps: [kvApp()] });

@@ -7,20 +7,23 @@
  * Invariant: all data in the registry belongs to one deployment, which HostFinder chooses.
  */
 
-import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
+import { Metadata } from "@grpc/grpc-js";
+import { Access, type ClientAccess, clientEnvOf, nameDeployment } from "../../access/index.js";
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { CALL_OPTIONS, narrowing, OptionTable, STRING } from "../../input/option-table.js";
 import { inEmptyContext } from "../../patches/empty-context.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
+import type { DeploymentRef, KnownDeployment } from "../../types/deployment.js";
 import type { HostId, ShardId } from "../../types/ids.js";
 import type { Presence, PresenceQuery, RegistryChange, RegistryHost, RegistryShard } from "../../types/registry.js";
 import { NODE_HOST_SERVICE, presenceFromWire, registryChangeFromWire } from "../../wire/index.js";
-import { fetchHostDeploymentId } from "../hosts/ask-host.js";
+import { fetchHostDeployment } from "../hosts/ask-host.js";
 import { createCallTimeLimits, HostCallSender } from "../hosts/call-sender.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
+import { shuffled } from "../hosts/host-ranking.js";
 import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import {
   DEFAULT_TIMEOUT_MS,
@@ -29,6 +32,9 @@ import {
   UNREACHABLE_RETRY_MAX_MS,
 } from "../hosts/timing.js";
 import { ShardDirectory } from "./shard-directory.js";
+
+/** How many other hosts are asked when the followed host cannot reach the masters. */
+const SECOND_OPINIONS = 3;
 
 const FILTER = new OptionTable<ShardFilter>({ name: narrowing(STRING), app: narrowing(STRING) });
 
@@ -46,7 +52,7 @@ export type WatchedChange = RegistryChange & {
 };
 
 /** Called when the deployment is known. `isMove` is true if the client has switched from another deployment. */
-type DeploymentListener = (deploymentId: number, isMove: boolean) => void;
+type DeploymentListener = (deployment: DeploymentRef, isMove: boolean) => void;
 
 /** Called when a shard has got another leader. `formerAddress` is the API address of the previous leader's host. */
 type LeaderListener = (shardId: ShardId, formerAddress: string | undefined) => void;
@@ -61,11 +67,16 @@ export class ShardRegistry {
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
   readonly #leaderListeners = new Set<LeaderListener>();
+  /** Names the deployment, so that no host of another one answers. */
+  readonly #metadata = new Metadata();
   #followed: MonitoredHostConnection | undefined;
   /** Ends the stream from the followed host. */
   #leaveFollowed: (() => void) | undefined;
   /** The host that `leaveQuietHost` has left, until the next search begins. */
   #suspect: string | undefined;
+  /** The host that `#followInformedHost` has chosen, until the next search begins. */
+  #informed: string | undefined;
+  #secondOpinionMs = Number.NEGATIVE_INFINITY;
   #leftMs = Number.NEGATIVE_INFINITY;
   /**
    * The connection to the host that answered first in the current search. This connection is reused to stream the
@@ -82,8 +93,6 @@ export class ShardRegistry {
    */
   #timeOffsetMs: number;
   #lastError: OpError;
-  /** The shards that disappeared while the client was disconnected. */
-  readonly #vanished = new Map<ShardId, RegistryShard>();
   #highestShardId: ShardId = 0;
   #highestFormerShardId: ShardId = 0;
 
@@ -94,11 +103,11 @@ export class ShardRegistry {
     this.#finder = new HostFinder(addresses, {
       env: this.#env,
       ask: (address) => this.#ask(address),
-      known: () => [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []),
+      known: () => this.#apiAddresses(),
       onError: (error) => {
         this.#lastError = error;
       },
-      onDeployment: (deploymentId, isMove) => this.#onDeployment(deploymentId, isMove),
+      onDeployment: (deployment, isMove) => this.#onDeployment(deployment, isMove),
       warn: (text) => process.emitWarning(text, "DrumlineWarning"),
     });
     this.directory = new ShardDirectory(this.#table, this.#env, (query) => this.#askMasters(query));
@@ -279,7 +288,7 @@ export class ShardRegistry {
    */
   followDeployment(listener: DeploymentListener): () => void {
     this.#listeners.add(listener);
-    if (this.#finder.deploymentId !== 0) listener(this.#finder.deploymentId, false);
+    if (this.#finder.deployment.deploymentId !== 0) listener(this.#finder.deployment, false);
     return () => void this.#listeners.delete(listener);
   }
 
@@ -291,39 +300,26 @@ export class ShardRegistry {
     this.#table.close();
   }
 
-  #onDeployment(deploymentId: number, isMove: boolean): void {
+  #onDeployment(deployment: DeploymentRef, isMove: boolean): void {
+    nameDeployment(this.#metadata, deployment);
     if (isMove) {
       this.#highestFormerShardId = this.#highestShardId;
-      this.#vanished.clear();
       this.directory.clear();
       this.#table.clear();
     }
-    for (const listener of this.#listeners) listener(deploymentId, isMove);
+    for (const listener of this.#listeners) listener(deployment, isMove);
   }
 
-  /**
-   * True if the shard's id was that of another shard. This reveals a new deployment that has the id of the old one,
-   * because that id is in the configuration. A promotion renames shards too, but leaves their replicas where they are.
-   */
-  #reusesId({ shardId, name, app, replicas }: RegistryShard): boolean {
-    const known = this.#table.shards.get(shardId) ?? this.#vanished.get(shardId);
-    if (known === undefined || known.name === "" || name === "" || (known.name === name && known.app === app))
-      return false;
-    return !known.replicas.some(({ hostId }) => replicas.some((replica) => replica.hostId === hostId));
+  #apiAddresses(): string[] {
+    return [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []);
   }
 
-  /** Removes the hosts and shards that a complete stream has not listed. */
-  #complete(hostIds: ReadonlySet<HostId>, shardIds: ReadonlySet<ShardId>): void {
-    for (const [shardId, shard] of this.#table.shards) if (!shardIds.has(shardId)) this.#vanished.set(shardId, shard);
-    this.#table.complete(hostIds, shardIds);
-  }
-
-  async #ask(address: string): Promise<number> {
+  async #ask(address: string): Promise<KnownDeployment> {
     const connection = new MonitoredHostConnection(address, this.access);
     try {
-      const deploymentId = await fetchHostDeploymentId(connection, this.#stop.signal);
+      const deployment = await fetchHostDeployment(connection, this.#stop.signal);
       if (this.#followed === undefined && !this.#stop.signal.aborted) this.#answered ??= connection;
-      return deploymentId;
+      return deployment;
     } finally {
       if (this.#answered !== connection) connection.close();
     }
@@ -333,10 +329,38 @@ export class ShardRegistry {
   async #askMasters(query: PresenceQuery): Promise<Presence | undefined> {
     const connection = this.#followed;
     if (connection === undefined) return undefined;
+    const presence = await this.#presenceAt(connection, query);
+    if (connection !== this.#followed) return undefined;
+    if (presence === undefined) void this.#followInformedHost(connection, query);
+    return presence;
+  }
+
+  /**
+   * Leaves a host that cannot reach the masters, because its registry is not updated any more. The client stays unless
+   * another host gets an answer, so that an outage of the masters does not make all clients load the registry again.
+   */
+  async #followInformedHost(followed: MonitoredHostConnection, query: PresenceQuery): Promise<void> {
+    if (this.#env.now() - this.#secondOpinionMs < UNREACHABLE_RETRY_MAX_MS) return;
+    this.#secondOpinionMs = this.#env.now();
+    const others = this.#apiAddresses().filter((address) => address !== followed.address);
+    const asked = shuffled(others, this.#env.random).slice(0, SECOND_OPINIONS);
+    await Promise.all(
+      asked.map(async (address) => {
+        const connection = new MonitoredHostConnection(address, this.access);
+        const presence = await this.#presenceAt(connection, query);
+        connection.close();
+        if (presence === undefined || followed !== this.#followed) return;
+        this.#informed = address;
+        this.#leaveFollowed?.();
+      }),
+    );
+  }
+
+  async #presenceAt(connection: MonitoredHostConnection, query: PresenceQuery): Promise<Presence | undefined> {
     try {
       const limit = createCallTimeLimits(HEALTHY_RESPONSE_MAX_MS);
-      const { presence } = await new HostCallSender(connection).call(NODE_HOST_SERVICE.getPresence, query, limit);
-      return connection === this.#followed ? presenceFromWire(presence) : undefined;
+      const link = new HostCallSender(connection, this.#metadata);
+      return presenceFromWire((await link.call(NODE_HOST_SERVICE.getPresence, query, limit)).presence);
     } catch {
       // The host or the masters are unreachable, or the host does not have this call.
       return undefined;
@@ -356,8 +380,10 @@ export class ShardRegistry {
   async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
     const { signal } = this.#stop;
     for (let rounds = 0; !signal.aborted; rounds++) {
-      const suspect = this.#suspect;
+      const [suspect, informed] = [this.#suspect, this.#informed];
       this.#suspect = undefined;
+      this.#informed = undefined;
+      if (informed !== undefined && (await this.#followOne(informed, onCurrent))) continue;
       try {
         for await (const address of this.#finder.candidates(suspect)) {
           if (signal.aborted) return;
@@ -409,18 +435,13 @@ export class ShardRegistry {
         this.#suspect = address;
         leave();
       };
-      for await (const sent of new HostCallSender(connection).follow(
+      for await (const sent of new HostCallSender(connection, this.#metadata).follow(
         NODE_HOST_SERVICE.watchRegistry,
         {},
         left.signal,
       )) {
         const change = registryChangeFromWire(sent);
-        if (!this.#finder.accepts(sent.deploymentId)) break;
-        if (change.shards.some((shard) => this.#reusesId(shard))) {
-          // The move forgets the earlier parts of this stream too, so begin another stream.
-          this.#onDeployment(this.#finder.deploymentId, true);
-          return true;
-        }
+        if (!this.#finder.accepts(sent)) break;
         hasAnswered = true;
         connection.liveness.onHeard();
         this.directory.onRemoved(change.removedShardIds);
@@ -437,7 +458,7 @@ export class ShardRegistry {
           for (const { shardId } of change.shards) shardIds.add(shardId);
           // Remove the hosts and shards that this stream has not listed: they disappeared while the client was
           // disconnected. That is safe only once the followed host has the complete registry (`isComplete`).
-          if (change.isComplete) this.#complete(hostIds, shardIds);
+          if (change.isComplete) this.#table.complete(hostIds, shardIds);
           state.isComplete = change.isComplete;
         }
         if (change.isCurrent) onCurrent();
