@@ -4,15 +4,7 @@
  * Invariant: nothing is written unless every line has passed all checks, including the hosts' checks.
  */
 
-import { crc32 } from "node:zlib";
-import {
-  type ImportCounts,
-  type ImportOptions,
-  type ObjectClient,
-  type ObjectRecord,
-  valueToJson,
-} from "../../../nodehost/objects.js";
-import { hashKeyToSlot } from "../../../shared/codec/slots.js";
+import type { ImportCounts, ImportOptions, ObjectClient, ObjectRecord } from "../../../nodehost/objects.js";
 import { errorDetailOf, isOpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
@@ -67,7 +59,6 @@ export class ImportFile {
 
   async *#firstPass(): AsyncGenerator<ObjectRecord> {
     const types = new Set<string>();
-    const seen = new SeenObjects();
     for await (const { record, number } of readObjectLines(this.#file)) {
       this.#number = number;
       this.#progress?.(() => `checked ${pluralize(this.checked, "object")} so far`);
@@ -76,13 +67,6 @@ export class ImportFile {
       if (!this.#isChosen(record)) {
         if (isObject) this.leftOut += 1;
         continue;
-      }
-      const other = isObject ? seen.add(record, number) : undefined;
-      if (other !== undefined) {
-        const what = `${record.type} ${JSON.stringify(record.key)}`;
-        throw invalidArgument(
-          `${this.#file}, line ${number}: line ${other} has another ${what}, expected each object once`,
-        );
       }
       yield record;
       if (isObject) this.checked += 1;
@@ -105,40 +89,5 @@ export class ImportFile {
 
   #isChosen({ type }: ObjectRecord): boolean {
     return this.#types?.includes(type) ?? true;
-  }
-}
-
-/**
- * Detects two lines that describe the same object but differ in content. An import would silently drop one of them.
- * This class stores only checksums, not the objects' states.
- */
-class SeenObjects {
-  /**
-   * Holds each object's index into `#numbers` and `#checksums`. The outer Map is keyed by the hash slot of the object's
-   * key, and the inner Map by the object's type and key. There are two levels because a single Map could not hold more
-   * than 16 million objects.
-   */
-  readonly #places = new Map<number, Map<string, number>>();
-  readonly #numbers: number[] = [];
-  readonly #checksums: number[] = [];
-
-  /**
-   * Remembers the record of line `number`. If an earlier line has the same type and key but other content, returns the
-   * number of that line. Returns undefined if there is no such conflict.
-   */
-  add(record: ObjectRecord, number: number): number | undefined {
-    const slot = hashKeyToSlot(record.key);
-    const places = this.#places.get(slot) ?? new Map<string, number>();
-    this.#places.set(slot, places);
-    const name = `${record.type} ${record.key}`;
-    // Replace undefined by null, for speed. JSON has no undefined, so `valueToJson` takes a slow path for a record that
-    // contains undefined. Without the replacement, every record would take that path.
-    const checksum = crc32(valueToJson({ ...record, version: record.version ?? null, wakeAt: record.wakeAt ?? null }));
-    const place = places.get(name);
-    if (place !== undefined) return this.#checksums[place] === checksum ? undefined : this.#numbers[place];
-    places.set(name, this.#numbers.length);
-    this.#numbers.push(number);
-    this.#checksums.push(checksum);
-    return undefined;
   }
 }

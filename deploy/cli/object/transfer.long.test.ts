@@ -92,7 +92,7 @@ async function wrongLines({ importLines, exportLines }: Opened): Promise<void> {
     [lineOf("x", { state: { $set: [] } }), /must be a plain object or an array/],
     [lineOf("x", { state: ["x".repeat(LIMITS.objectStateBytesMax)] }), /bytes, at most 1048576/],
     ['{"type":"account","key":"x","state":{"a":{"__proto__":1}}}', /a\.__proto__ is a reserved name/],
-    [lineOf("k6", { state: { n: 2 } }), /line 7 has another account "k6"/],
+    [lineOf("k6", { state: { n: 2 } }), /account "k6" occurs twice with different content/],
   ];
   for (const [line, reason] of cases) {
     await assert.rejects(importLines([...good, "", line]), ({ message }: Error) => {

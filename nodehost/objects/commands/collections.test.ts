@@ -192,7 +192,7 @@ test("an import with wrong rows names the record, and writes nothing", async () 
     [/a key of things of room "b" is true/, things({ key: true, value: 1 })],
     [/has no value/, things({ key: 1 })],
     [/at most 1048576/, things({ key: 1, value: "x".repeat(MIB) })],
-    [/has no state/, { collection: "things", rows: [] }],
+    [/state has no effect in a record with rows/, { collection: "things", rows: [] }],
   ] as const) {
     const records = [good, { ...good, key: "b", ...fields } as ObjectRecord];
     await assert.rejects(objects.import(records), { message: new RegExp(`record 2: .*${message.source}`) });

@@ -39,20 +39,25 @@ async function correctionOf(objects: TestObjects, more: Partial<ObjectRecord> = 
   return { ...value, ifRevision: value.revision, ...more };
 }
 
-test("a string in the place of a number, a boolean or a date is refused before anything is written", async () => {
+test("a field of another kind than in initial is refused before anything is written", async () => {
   const objects = new TestObjects([Account]);
   for (const [state, message] of [
     [{ balance: "12" }, /record 601: .* a string in balance, but initial has a number/],
+    [{ balance: "n/a" }, /record 601: .* a string in balance, but initial has a number/],
+    [{ balance: "" }, /a string in balance/],
+    [{ name: 12 }, /a number in name, but initial has a string/],
+    [{ limits: "none" }, /a string in limits, but initial has an object/],
+    [{ limits: { isOn: 0 } }, /a number in limits.isOn, but initial has a boolean/],
     [{ limits: { isOn: "false" } }, /limits.isOn, but initial has a boolean/],
     [{ limits: { since: "2030-01-31T12:00:00Z" } }, /limits.since, but initial has a Date/],
     [{ limits: { cents: "-5" } }, /limits.cents, but initial has a bigint/],
   ] as const) {
-    await assert.rejects(objects.import([...others(), account("a", { state })]), message);
+    await assert.rejects(objects.import([...others({ state: { balance: 1 } }), account("a", { state })]), message);
   }
   assert.deepEqual(objects.keys(Account), []);
   const valid = [
-    { balance: "unlimited", name: "12", other: "12" },
-    { balance: null, limits: "12" },
+    { balance: 1, name: "12", other: "12" },
+    { balance: null, limits: { other: "12" } },
   ];
   const records = [
     ...valid.map((state, at) => account(`${at}`, { state })),
@@ -88,7 +93,7 @@ test("a duration as the time of an alarm or an expiry is refused before anything
 
 test("a correction may keep such a string, but may not introduce it", async () => {
   const objects = new TestObjects([Account]);
-  const correct = async () => await objects.import([await correctionOf(objects, { state: { balance: "12" } })], {});
+  const correct = async () => await objects.import([await correctionOf(objects, { state: { balance: "n/a" } })], {});
   await objects.object(Account, "a").set(5);
   await assert.rejects(correct(), /a string in balance/);
   await objects.object(Account, "a").set("5");

@@ -1,15 +1,14 @@
 /** Compares imported records with the definition and with the stored objects, to find mistakes before they are written. */
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { initialStateAtLoadOf, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { findWrongKind } from "../../../shared/objects/field-kinds.js";
 import {
   type CollectionRowCounts,
   type ShardOperationSignatures,
   TIMER_COUNT_KEY,
 } from "../../../shared/objects/operations.js";
-import { findSpelledValue, hasSpelledValue, isPlainContainer } from "../../../shared/objects/spelled-values.js";
 import type { PlainObject } from "../../../shared/objects/value.js";
 import type { ReplicaPort } from "../ports/replica-port.js";
-import { initialStateOf } from "../releases/initial-fields.js";
 import { countTimers } from "../state/apply-import.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
 import type { BaseObjectMachine } from "../state/machine.js";
@@ -34,12 +33,20 @@ export function countReplaceable(
   });
 }
 
+/** How a line of a file writes the kinds that JSON lacks. */
+const JSON_FORMS: Readonly<Record<string, string>> = {
+  "a Set": '{"$set":[…]}',
+  "a Map": '{"$map":[…]}',
+  "a Date": '{"$object":"2030-01-31T12:00:00Z"}',
+  "a bigint": '{"$bigint":"12"}',
+  bytes: '{"$bytes":"AQ=="}',
+};
+
 /**
- * Throws if the imported state has a string such as "12" where `initial` has a number, a boolean or a Date, or
- * an array where `initial` has a Set.
+ * Throws if a field of the imported state has another kind than in `initial`, such as "n/a" for a number.
  *
  * A field may legitimately hold either kind, and every export must be importable. So a record with a `version` is
- * trusted, unless it is a correction that puts such a string in the place of a stored value of the right kind.
+ * trusted, unless it is a correction that replaces a stored value of the right kind.
  */
 export function checkImportedKinds(
   machine: BaseObjectMachine,
@@ -51,41 +58,17 @@ export function checkImportedKinds(
   const isExported = record["version"] !== undefined;
   const before = isExported && record["ifRevision"] !== undefined ? machine.find(type, key) : undefined;
   if (isExported && (before?.version !== version || version !== definition.version)) return;
-  const { state } = imported;
-  if (!isExported) checkContainers(definition, imported);
-  if (!hasSpelledValue(state)) return;
-  const found = findSpelledValue(state, [initialOrNothing(definition), ...(before ? [before.state] : [])]);
-  if (found === undefined) return;
-  const what = `the state of ${type} ${JSON.stringify(key)} has a string in ${found.path}, but initial has ${found.expected}`;
-  const otherwise = isExported ? "change it with a command" : `add "version":${version} to the record`;
-  throw invalidArgument(`${what}: convert it, or ${otherwise} if the string is meant`);
-}
-
-/** Throws if the state, or one of its top-level fields, is a plain container of another kind than in `initial`. */
-function checkContainers(definition: ObjectDefinition, { type, key, version, state }: StoredObject): void {
   const initial = initialStateAtLoadOf(definition);
-  const refuse = (problem: string): never => {
-    const next = `convert it, or add "version":${version} to the record if that is meant`;
-    throw invalidArgument(`the state of ${type} ${JSON.stringify(key)} ${problem}: ${next}`);
-  };
-  const kindOf = (value: unknown): string => (Array.isArray(value) ? "an array" : "an object");
-  if (kindOf(state) !== kindOf(initial)) refuse(`is ${kindOf(state)}, but initial is ${kindOf(initial)}`);
-  if (Array.isArray(state) || Array.isArray(initial)) return;
-  for (const [name, model] of Object.entries(initial)) {
-    if (!(model instanceof Set || model instanceof Map) || !isPlainContainer(state[name])) continue;
-    const expected =
-      model instanceof Set
-        ? 'a Set, which a line writes as {"$set":[…]}'
-        : 'a Map, which a line writes as {"$map":[…]}';
-    refuse(`has ${kindOf(state[name])} in ${name}, but initial has ${expected}`);
-  }
-}
-
-function initialOrNothing(definition: ObjectDefinition): unknown {
-  try {
-    return initialStateOf(definition);
-  } catch {
-    // An import does not need `initial`, so its failure is left to the calls that do.
-    return undefined;
-  }
+  const wrong = findWrongKind(imported.state, before === undefined ? [initial] : [initial, before.state]);
+  if (wrong === undefined) return;
+  const { path, found, expected } = wrong;
+  const problem =
+    path.length === 0
+      ? `is ${found}, but initial is ${expected}`
+      : `has ${found} in ${path.join(".")}, but initial has ${expected}`;
+  const form = expected in JSON_FORMS ? `, which a line writes as ${JSON_FORMS[expected]}` : "";
+  const otherwise = isExported ? "change it with a command" : `add "version":${version} to the record`;
+  throw invalidArgument(
+    `the state of ${type} ${JSON.stringify(key)} ${problem}${form}: convert it, or ${otherwise} if that is meant`,
+  );
 }

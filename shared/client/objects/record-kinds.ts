@@ -64,13 +64,15 @@ export function classifyImportRecord(record: ObjectRecord): ImportRecordKind {
   return Array.isArray(timers) && !isNonNullish(state) ? "timers" : "object";
 }
 
-/** Yields a warning for each field that is not valid in this kind of record. The import ignores such fields. */
-export function* ignoredFieldWarnings(record: ObjectRecord, kind: ImportRecordKind): Iterable<string> {
+/** Throws if the record has a field that the import would ignore, such as a misspelled `ifRevision`. */
+export function checkRecordFields(record: ObjectRecord, kind: ImportRecordKind): void {
+  const fields = IMPORT_RECORD_FIELDS[kind];
   for (const [name, value] of Object.entries(record)) {
-    if (IMPORT_RECORD_FIELDS[kind].includes(name) || !isNonNullish(value)) continue;
-    yield IMPORT_RECORD_FIELDS.object.includes(name)
-      ? `${name} is ignored in records with ${kind}: put it into the record with the state`
-      : `${JSON.stringify(name)} is ignored, expected ${IMPORT_RECORD_FIELDS[kind].join(", ")}`;
+    if (value === undefined || fields.includes(name)) continue;
+    if (!Object.values(IMPORT_RECORD_FIELDS).some((known) => known.includes(name)))
+      throw invalidArgument(`${JSON.stringify(name)} is unknown, expected ${fields.join(", ")}`);
+    if (value !== null)
+      throw invalidArgument(`${name} has no effect in a record with ${kind}: put it into the record with the state`);
   }
 }
 

@@ -199,11 +199,8 @@ export class RowCollector {
   async addPart(shardId: ShardId, record: ObjectRecord, place: string): Promise<void> {
     const { type, key, collection, rows } = record;
     const target = { shardId, type, key };
-    if (typeof collection !== "string" || isNonNullish(record.state) || isNonNullish(record.collections)) {
-      throw invalidArgument(
-        `${formatObjectName(target)}: a record with rows needs the name of their collection, and has no state`,
-      );
-    }
+    if (typeof collection !== "string")
+      throw invalidArgument(`${formatObjectName(target)}: a record with rows needs the name of their collection`);
     const { refusal, isStorable } = await this.#acceptance(target, collection);
     if (!isStorable) throw refusal;
     const gathered = this.#gathered(target, collection, place);

@@ -76,10 +76,6 @@ export class ImportTimerCollector {
 
   addPart(record: ObjectRecord, place: string): void {
     const what = formatObjectName(record);
-    const { version, wakeAt, expireAt, collections, separateRows, separateTimers } = record;
-    if ([version, wakeAt, expireAt, collections, separateRows, separateTimers].some(isNonNullish)) {
-      throw invalidArgument(`${what} has no state`);
-    }
     const ahead = this.#ahead.get(what) ?? { place, timers: [] };
     for (const timer of encodeTimers(record)) ahead.timers.push(timer);
     this.#ahead.set(what, ahead);

@@ -132,11 +132,12 @@ test("contradicting rows are refused, and repeated ones are not", async () => {
   assert.deepEqual(await dump(), []);
   await load([x, x, rowsOf("a", ["1", "y"]), room("a"), rowsOf("a", ["1", "y"], [1, "x"]), room("a")]);
   assert.deepEqual([(await dump())[0]?.collections?.["messages"]?.rows?.length, warnings], [2, []]);
-  await load([room("b"), room("b", { state: { title: "other" } })]);
-  assert.match(warnings.join(), /^record 2: room "b" occurs twice with different content/);
+  const twice = [room("b"), room("b", { state: { title: "other" } })];
+  await assert.rejects(load(twice), /record 2: room "b" occurs twice with different content.*nothing was imported/);
+  await assert.rejects(load(twice.values()), /record 2: room "b" occurs twice with different content/);
 });
 
-test("null is a missing field, an ignored field warns once, and the number of warnings is bounded", async () => {
+test("null is a missing field, a field without effect is refused, and the number of warnings is bounded", async () => {
   const { load, dump, warnings } = open();
   const nulls = { version: null, wakeAt: null, timers: null, collections: null, separateRows: null };
   const timer = { name: "t", time: 9e12, command: "clear", args: null };
@@ -149,19 +150,23 @@ test("null is a missing field, an ignored field warns once, and the number of wa
   const [{ collections, timers } = {}] = await dump();
   assert.deepEqual(collections, { messages: { last: 1, rows: [{ key: 1, value: null }] } });
   assert.deepEqual([timers, warnings], [[{ ...timer, args: [], version: 1, seed: `${timer.time} t` }], []]);
-  const noisy = { ...rowsOf("b", [1, 1]), version: 1, wakeAt: 5, timers: [timer] };
-  await load([noisy, noisy, room("b", { wakeat: 1 })]);
-  assert.deepEqual(
-    warnings.splice(0).map((text) => text.split(" is ignored")[0]),
-    ["record 1: version", "record 1: wakeAt", "record 1: timers", 'record 3: "wakeat"'],
+  await assert.rejects(
+    load([{ ...rowsOf("b", [1, 1]), wakeAt: 5 }, room("b")]),
+    /record 1: wakeAt has no effect in a record with rows/,
   );
-  await load(Array.from({ length: 22 }, (_, i) => room(`k${i}`, { [`field${i}`]: 1 })));
+  for (const ifrevision of ["1", null])
+    await assert.rejects(load([room("a", { ifrevision })], { replace: true }), /record 1: "ifrevision" is unknown/);
+  const undeclared = (i: number) => ({ collections: { [`old${i}`]: { last: 1, rows: [{ key: 1, value: 1 }] } } });
+  await load(Array.from({ length: 22 }, (_, i) => room(`k${i}`, undeclared(i))));
   assert.deepEqual([warnings.length, warnings.at(-1)], [21, "the import has 2 further warnings"]);
 });
 
 test("any value in any field is imported, or rejected with the location of its record", async () => {
   const { load } = open();
-  await assert.rejects(load([room("a"), room("b", { state: { title: {} } })]), /record 2: room "b" cannot be indexed/);
+  await assert.rejects(
+    load([room("a"), room("b", { state: { title: null } })]),
+    /record 2: room "b" cannot be indexed/,
+  );
   const values = [{ toString: 1 }, Object.create(null), [{ toString: 1 }], 1n, Symbol(), -1, NaN, "", true, null];
   const fields = [..."type key state version wakeAt expireAt timers collections collection rows".split(" ")];
   for (const field of [...fields, "separateRows", "separateTimers"]) {

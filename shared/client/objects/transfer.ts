@@ -5,6 +5,7 @@ import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { emitProcessWarning } from "../../objects/call-warnings.js";
 import { DATE_MAX_MS } from "../../objects/define.js";
+import { kindOf } from "../../objects/field-kinds.js";
 import type { ImportPageOptions, ImportPageResult } from "../../objects/imports.js";
 import {
   type CallShardOperation,
@@ -19,7 +20,6 @@ import {
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, hasIfRevision } from "../../objects/revision.js";
-import { hasSpelledValue, isPlainContainer } from "../../objects/spelled-values.js";
 import { checkStateRoot, EXACT_ENCODING, encodeWith, isPlain } from "../../objects/value.js";
 import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
@@ -29,9 +29,9 @@ import { ImportHold, type ImportKeyspaceAccess, type ObjectName } from "./import
 import { ImportReport } from "./import-report.js";
 import { InFlightPageWindow } from "./page-window.js";
 import {
+  checkRecordFields,
   classifyImportRecord,
   formatObjectName,
-  ignoredFieldWarnings,
   isNonNullish,
   type RecordWarningHandler,
   withRecordLocation,
@@ -204,8 +204,8 @@ export function exportShard(
   return exportShards(operate, [shardId], only);
 }
 
-/** States may use data as the names of their fields. Beyond this many names, only the write checks a container's kind. */
-const CONTAINERS_MAX = 200;
+/** States may use data as the names of their fields. Beyond this many names, a host checks every record. */
+const FIELD_KINDS_MAX = 1000;
 
 type WritePage = (
   shardId: ShardId,
@@ -299,7 +299,8 @@ class Pass {
   readonly #timers: ImportTimerCollector;
   readonly #pages = new Map<ShardId, Page>();
   readonly #objects = new DuplicateDetector();
-  readonly #containers = new Set<string>();
+  /** Each field that a host has checked, with the kind of its value. */
+  readonly #fieldKinds = new Set<string>();
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
@@ -414,13 +415,13 @@ class Pass {
    */
   async #read(given: ObjectRecord, place: string): Promise<Entry | undefined> {
     const kind = classifyImportRecord(given);
+    checkRecordFields(given, kind);
     const shardId = await this.#parts.shardOf(given.key);
     let entry: Entry | undefined;
     if (kind === "rows") await this.#rows.addPart(shardId, given, place);
     else if (kind === "timers") this.#timers.addPart(given, place);
     else entry = await this.#entryOf(shardId, given, place);
     if (entry !== undefined) await this.#prepareHold(entry);
-    for (const text of ignoredFieldWarnings(given, kind)) this.#warn(place, text);
     if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= (this.#parts.time?.() ?? 0))
       this.#warn(
         place,
@@ -434,15 +435,14 @@ class Pass {
     const { type, key, version, wakeAt, state } = own;
     // The number of digits in a time tells its unit, which the host checks.
     const kind = `${shardId} ${version} ${wakeAt?.toFixed().length} ${own.wakeVersion} ${hasIfRevision(own)} ${type}`;
-    const hasNewContainer = version === undefined && this.#hasNewContainer(type, given.state);
-    if (hasNewContainer || !this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
+    if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
     const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
     const timers = await this.#timers.timersOf(shardId, given);
     const checksum = checksumOf(state, `${version} ${wakeAt}`);
     const parts =
       (checksumOf(`${rows.checksum} ${timers.checksum}`) & ~1) | Number(rows.hasSeparate || timers.hasSeparate);
-    this.#checkRepeat(formatObjectName(own), place, checksum, parts);
+    this.#checkRepeat(formatObjectName(own), checksumOf(`${checksum} ${own.ifRevision} ${own.deleted}`), parts);
     this.#total += 1;
     this.#checksum = (this.#checksum + checksumOf(type, key, `${checksum} ${parts}`)) >>> 0;
     const { collections } = rows;
@@ -463,41 +463,34 @@ class Pass {
     return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
   }
 
-  /**
-   * Warns or throws if an object occurs twice with different content. `parts` is the checksum of the object's rows and
-   * timers. Its lowest bit says whether some of them came in separate records.
-   */
-  #checkRepeat(what: string, place: string, checksum: number, parts: number): void {
+  /** Throws if an object occurs twice with different content. `parts` is the checksum of its rows and timers. */
+  #checkRepeat(what: string, checksum: number, parts: number): void {
     const [earlier = checksum, earlierParts = parts] = this.#objects.add(what, [checksum, parts]) ?? [];
-    const hasOtherParts = parts >> 1 !== earlierParts >> 1;
-    if (hasOtherParts && ((parts | earlierParts) & 1) === 1) {
-      throw invalidArgument(`${what} occurs twice, with different rows or timers before it, expected each object once`);
-    }
-    if (hasOtherParts || earlier !== checksum)
-      this.#warn(place, `${what} occurs twice with different content, and only one is kept`);
+    // The lowest bit of `parts` only says whether some of them came in separate records.
+    if ((earlier | 0) !== (checksum | 0) || parts >> 1 !== earlierParts >> 1)
+      throw invalidArgument(`${what} occurs twice with different content, expected each object once`);
   }
 
   /**
    * True if a pass that only checks must still send this record to a host. There are three such cases: the record's type
-   * has an index, whose index function may throw for any state; its state may have a string in the place of a number;
-   * or the record may delete existing data.
+   * has an index, whose index function may throw for any state; a field of its state may have the wrong kind; or the
+   * record may delete existing data.
    */
   async #needsHost(entry: Entry, given: ObjectRecord): Promise<boolean> {
     const { shardId, record } = entry;
     const { indexes = [] } = await this.#statusOf(shardId);
     if (indexes.some(({ type }) => type === record.type)) return true;
-    if ((record.version === undefined || hasIfRevision(record)) && hasSpelledValue(given.state)) return true;
+    if (record.version === undefined ? this.#hasNewKind(record.type, given.state) : hasIfRevision(record)) return true;
     return await this.#mayHaveLosses(shardId, [entry]);
   }
 
-  /** True if the state, or one of its fields, is the first array or plain object in its place. The host checks those. */
-  #hasNewContainer(type: string, state: unknown): boolean {
-    const seen = this.#containers;
+  /** True if the value, or a field of its plain objects, is the first of its kind at its `path`. */
+  #hasNewKind(path: string, value: unknown): boolean {
+    const seen = this.#fieldKinds;
     const before = seen.size;
-    if (before >= CONTAINERS_MAX) return false;
-    seen.add(`${type} ${Array.isArray(state)}`);
-    if (!isPlain(state)) return seen.size > before;
-    for (const name in state) if (isPlainContainer(state[name])) seen.add(`${type}.${name}`);
+    if (before >= FIELD_KINDS_MAX) return true;
+    seen.add(`${path} ${kindOf(value)}`);
+    if (isPlain(value)) for (const name in value) this.#hasNewKind(`${path}.${name}`, value[name]);
     return seen.size > before;
   }
 
