@@ -167,8 +167,6 @@ export type EncodedRecord = Omit<
   readonly missingPages?: number;
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
-  /** Clients of 0.10 import a state here if it has objects without a prototype, or holes in arrays. */
-  readonly exact?: Uint8Array;
 };
 
 /** Upper bound of the bytes that the collections and timers of a record take in a page. */

@@ -16,8 +16,8 @@ import {
   Refusal,
 } from "../../../shared/objects/define.js";
 import { valueToJson } from "../../../shared/objects/json.js";
-import { copyValue, EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
-import { importTargetOf, mode } from "../../../test/kit/import-target.js";
+import { copyValue, encodeValue } from "../../../shared/objects/value.js";
+import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
@@ -309,8 +309,5 @@ test("export and import keep dictionaries and holes", async () => {
   await importRecords([{ type: "words", key: "a", state }], importTargetOf(operate));
   const { value } = await exportShard(operate, 1, "words").next();
   assert.deepEqual(value, { type: "words", key: "a", version: 1, state, deleted: ["[]"] });
-  // A client of 0.10 sends such a state in `exact`.
-  const states = { state: encodeValue(state, "state"), exact: encodeWith(state, "state", EXACT_ENCODING) };
-  await operate(1, "import", { records: [{ type: "words", key: "b", ...states }], replace: false, mode });
-  assert.deepEqual(await shards.call("b", "kinds"), [false, false]);
+  assert.deepEqual(await shards.call("a", "kinds"), [false, false]);
 });

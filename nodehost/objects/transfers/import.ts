@@ -33,7 +33,6 @@ import {
   isPlain,
   type PlainObject,
 } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../commands/app-invoker.js";
 import { checkAlarmTime } from "../commands/context.js";
@@ -265,7 +264,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
       `${what} has version ${describeWithoutContent(version)}, expected 1 to ${definition.version}, which the hosts have`,
     );
   }
-  const given = importedStateOf(rest["exact"] ?? state, what);
+  const given = importedStateOf(state, what);
   // Every export names its version. Any other record was written by a person, who has deleted nothing.
   const complete = rest["version"] === undefined ? withInitialFields(given, definition, rest, what) : given;
   const { content, bytes } = withDeletedFields(complete, machine, { definition, version, what }, rest);
@@ -340,7 +339,7 @@ function withDeletedFields(
   record: PlainObject,
 ): ImportedState {
   const deleted = deletedFieldsOf(record);
-  if (deleted === undefined || hasIfRevision(record) || !shardSupports(machine.level, "shapes")) return given;
+  if (deleted === undefined || hasIfRevision(record)) return given;
   // Most states lack nothing, which shows without decoding them.
   if (deleted.length === 0 && version === definition.version && InitialFields.of(definition).areAllIn(given.bytes))
     return given;
