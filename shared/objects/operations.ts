@@ -240,7 +240,8 @@ export interface FailingTask {
   /**
    * Set for work that was given up: a message or other task that its command has refused, or an effect that has failed
    * permanently and has no `failed` handler. The value is "refused", "replaced" if an import has replaced the effect's
-   * object (or a command the refused timer), or the code that `failed` would have received, such as "attempts".
+   * object (or a command the refused timer), "expired" if an expiry has ended the work, or the code that `failed` would
+   * have received, such as "attempts".
    */
   readonly givenUp?: string;
 }
@@ -407,7 +408,8 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   /**
    * Set for work that was given up: a message or other task that its command has refused, or an effect that has failed
    * permanently and has no `failed` handler. The value is "refused", "replaced" if an import has replaced the effect's
-   * object (or a command the refused timer), or the code that `failed` would have received, such as "attempts".
+   * object (or a command the refused timer), "expired" if an expiry has ended the work, or the code that `failed` would
+   * have received, such as "attempts".
    */
   readonly givenUp?: string;
 }
