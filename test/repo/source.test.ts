@@ -159,6 +159,7 @@ const REAL_TIME = new Map([
   ["deploy/server/single.ts", "keeps the process alive while no socket does"],
   ["master/outages/outage-text.ts", "formats recorded times"],
   ["nodehost/rsm/machine-driver.ts", "catches machines that use clock or chance"],
+  ["nodehost/objects/releases/made-up.ts", "observes whether initial or migrate uses clock or chance"],
 ]);
 
 test("only the Env uses time, timers and randomness", () => {
@@ -193,6 +194,8 @@ const CACHES = new Map([
   ["nodehost/objects/releases/release.ts", "saves searching a shard for the rows of a dropped collection"],
   ["nodehost/objects/releases/visible-states.ts", "saves comparing a definition with a shard's record of releases"],
   ["shared/objects/value-kinds.ts", "saves calling a trap for each key of a proxy"],
+  ["nodehost/objects/state/formats/field-paths.ts", "saves parsing the name of a nested field"],
+  ["nodehost/objects/releases/row-migration.ts", "saves sampling a migrate function for each row"],
 ]);
 
 test("only quorum.ts calculates a majority of votes", () => {
