@@ -4,6 +4,7 @@ import { roundedShareOfLimits } from "../../shared/codec/limit-shares.js";
 import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
+import { catchUpText } from "../../shared/text/size-text.js";
 import type { ShownState } from "../../shared/text/state-levels.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
@@ -373,7 +374,8 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
     const trouble = info?.trouble === undefined ? "" : applyTroubleText(info.trouble);
     const fault = running ? trouble : faultOf(view, hostId, info?.fault);
     const version = view.reports.of(hostId)?.version ?? "";
-    const copy = claim?.info.progress.find((member) => member.replicaId === replicaId)?.copy;
+    const progress = claim?.info.progress.find((member) => member.replicaId === replicaId);
+    const [copy, catchUp] = [progress?.copy, progress && catchUpText(progress, claim?.info.commit ?? 0)];
     const applied = info?.applied ?? 0;
     const replica = { replicaId, hostId, role: PROTO_ROLE_VALUES[role], isLeader, applied, running, fault, version };
     const appliedAgeMs = info === undefined ? 0 : appliedAgeMsOf(view, hostId);
@@ -383,6 +385,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
       ...(unready !== "" && { unready }),
       ...(appliedAgeMs > 0 && { appliedAgeMs }),
       ...(copy && { copy }),
+      ...(catchUp && { catchUp }),
     };
   });
   return {

@@ -11,6 +11,7 @@ import type { SnapshotSpace } from "./capacity/snapshot-space.js";
 import type { ReplicaDeps } from "./ports/ports.js";
 import type { Replica } from "./replica/replica.js";
 import type { SnapshotRateLimiter } from "./snapshot-limits/rate-limiter.js";
+import { SnapshotTransferMeter } from "./snapshot-limits/transfer-meter.js";
 
 /** A snapshot that another host is sending: the sender, the snapshot's header, and its bytes. */
 export interface IncomingSnapshot {
@@ -42,7 +43,8 @@ export async function receiveIncomingSnapshot(
   }
   refuseOld(replica, header);
   if (snapshot.index <= replica.raft.commit) return;
-  const watched = watch(space.checked(replica, snapshot.sizeBytes, rate.paced(chunks)), () =>
+  const meter = new SnapshotTransferMeter(deps.env.now, rate);
+  const watched = watch(space.checked(replica, snapshot.sizeBytes, meter.count(chunks)), () =>
     refuseOld(replica, header),
   );
   const goOnAt = chunks.goOnAt === undefined ? undefined : (at: number): void => chunks.goOnAt?.(at);
@@ -56,6 +58,11 @@ export async function receiveIncomingSnapshot(
     throw error;
   }
   refuseOld(replica, header);
+  const { sentBytes: bytes, bytesPerSecond, limit } = meter.progress(0);
+  deps.logger.info(
+    { shardId, replicaId: to, index: stored.index, bytes, bytesPerSecond, limit },
+    "received a snapshot",
+  );
   deps.events({ type: "snapshotReceived", shardId, replicaId: to, index: stored.index });
   const type = MessageType.InstallSnapshot;
   const installed = { type, shardId, from: header.from, to, term, lineage, snapshot: stored } as const;

@@ -77,6 +77,8 @@ export class Progress {
   probeAgainMs: TimeMs = 0;
   /** The next entries for this peer are being read from disk. */
   fetching = false;
+  /** Set while the peer gets entries that are read from disk: since when, and how many bytes it has been sent. */
+  fromDisk: { readonly sinceMs: TimeMs; sentBytes: number } | undefined;
   /** The next output must contain a Replicate for this peer, even without entries. */
   emptyDue = false;
   /**
@@ -122,8 +124,8 @@ export class Progress {
   }
 
   status(active: boolean): PeerStatus {
-    const { id: replicaId, match, next, state, restoring, contactMs: lastContactMs } = this;
-    return { replicaId, match, next, state, restoring, active, lastContactMs };
+    const { id: replicaId, match, next, state, restoring, fetching, fromDisk, contactMs: lastContactMs } = this;
+    return { replicaId, match, next, state, restoring, fetching, fromDisk, active, lastContactMs };
   }
 
   becomeProbe(next: Index): void {
@@ -144,6 +146,7 @@ export class Progress {
 
   becomeSnapshot(index: Index, nowMs: TimeMs): void {
     this.state = "snapshot";
+    this.fromDisk = undefined;
     this.snapshotIndex = index;
     this.snapshotSinceMs = nowMs;
     this.emptyDue = false;

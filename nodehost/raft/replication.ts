@@ -97,6 +97,10 @@ function sendReplicate(s: RaftState, peer: Progress): boolean {
     peer.probeAgainMs = s.nowMs + Math.floor((s.config.electionTimeoutMs * bytes) / PROBE_BYTES_PER_ELECTION_TIMEOUT);
   } else if (last !== undefined) {
     peer.inflight.add(last.last, bytes);
+    if (peer.next < s.log.memoryFirst) {
+      peer.fromDisk ??= { sinceMs: s.nowMs, sentBytes: 0 };
+      peer.fromDisk.sentBytes += bytes;
+    }
     peer.next = last.last + 1;
   }
   return true;
@@ -263,6 +267,9 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
 }
 
 function heard(s: RaftState, peer: Progress): void {
+  // The time in which a peer was away must not count for the speed of its catch-up.
+  if (peer.fromDisk !== undefined && s.nowMs - peer.lastContactMs > s.config.electionTimeoutMs)
+    peer.fromDisk = undefined;
   peer.lastContactMs = s.nowMs;
   if (!s.cutOff || !hasQuorumContact(s)) return;
   s.cutOff = false;
@@ -315,6 +322,7 @@ function onAccepted(s: RaftState, peer: Progress, { index, hintIndex }: Replicat
   }
   peer.restoring = hintIndex > 0;
   const news = peer.acknowledge(index);
+  if (peer.fromDisk !== undefined && index + 1 >= s.log.memoryFirst) peer.fromDisk = undefined;
   if (news && peer.inflight.count === 0) {
     peer.answerMs = Math.min(s.nowMs - peer.entriesSentMs, s.config.electionTimeoutMs / 4);
   }

@@ -290,6 +290,10 @@ export interface PeerStatus {
   readonly state: "probe" | "replicate" | "snapshot";
   /** True if the peer has acknowledged a snapshot that its state machine has not restored yet. */
   readonly restoring: boolean;
+  /** True while the peer's next entries are being read from disk. */
+  readonly fetching?: boolean;
+  /** Set while the peer gets entries that are read from disk: since when, and how many bytes it has been sent. */
+  readonly fromDisk?: { readonly sinceMs: TimeMs; readonly sentBytes: number } | undefined;
   /** True if the peer answered within the last election timeout, or if the shard is quiesced. */
   readonly active: boolean;
   /**

@@ -1,5 +1,6 @@
 /** Formats sizes and the progress of snapshot transfers for display. */
-import type { SnapshotTransferProgress } from "../types/replica-report.js";
+import type { MemberProgress, SnapshotTransferProgress, TransferLimit } from "../types/replica-report.js";
+import { pluralize } from "./count.js";
 import { roundedDurationText } from "./duration.js";
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
@@ -28,4 +29,26 @@ export function transferTimeLeftMs({ sentBytes, totalBytes, bytesPerSecond }: Sn
 export function transferProgressText(sentBytes: number, totalBytes: number, leftMs: number): string {
   const total = totalBytes === 0 ? "" : ` of ${byteSizeText(totalBytes)}`;
   return `${byteSizeText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${roundedDurationText(leftMs, Math.ceil)} left`}`;
+}
+
+const LIMIT_TEXTS: Record<TransferLimit, string> = {
+  bandwidth: "snapshotBandwidth",
+  clients: "pauses for slow writes",
+  source: "the sender's disk or state machine",
+  target: "the network or the receiver",
+};
+
+/**
+ * Describes what a member gets from its leader to catch up, how fast, and what limits it. Empty if nothing is being
+ * sent or restored. `commit` is the leader's commit index.
+ */
+export function catchUpText({ match, copy, restoring, log }: MemberProgress, commit: number): string {
+  const speedOf = ({ bytesPerSecond, limit }: SnapshotTransferProgress): string =>
+    `${byteSizeText(bytesPerSecond)}/s${limit === undefined ? "" : `, limited by ${LIMIT_TEXTS[limit]}`}`;
+  if (copy !== undefined)
+    return `${transferProgressText(copy.sentBytes, copy.totalBytes, transferTimeLeftMs(copy))} (snapshot, ${speedOf(copy)})`;
+  if (restoring === true) return "restoring the snapshot";
+  if (log === undefined) return "";
+  const left = pluralize(Math.max(0, commit - match), "entry", "entries");
+  return `${byteSizeText(log.sentBytes)}, ${left} left (log, ${speedOf(log)})`;
 }

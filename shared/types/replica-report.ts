@@ -176,6 +176,12 @@ export interface MemberProgress {
   readonly silentMs: number;
   /** Set while the leader sends this member a snapshot. */
   readonly copy?: SnapshotTransferProgress;
+  /** Set while the member restores a snapshot. */
+  readonly restoring?: boolean;
+  /** Set from the end of a snapshot transfer until the member has caught up. Another leader might lack the entries. */
+  readonly afterCopy?: boolean;
+  /** Set once the leader has been sending the member old entries from its disk for a second. `totalBytes` is 0. */
+  readonly log?: SnapshotTransferProgress;
   /**
    * How long the member has been missing committed entries. A short lag is normal, so reports to masters include this
    * field only if the lag is unusually long. The exception is a new member that had no log entries when its lag began:
@@ -184,13 +190,26 @@ export interface MemberProgress {
   readonly behindMs?: number;
 }
 
-/** Progress of a snapshot that a leader sends to a member. */
+/**
+ * What a transfer mostly waits for:
+ * - bandwidth: the limit `snapshotBandwidth`.
+ * - clients: pauses for the sake of writes that have become slower.
+ * - source: the data, which come from the sender's disk or state machine.
+ * - target: the network or the receiver, which has limits of its own.
+ */
+export const TRANSFER_LIMITS = ["bandwidth", "clients", "source", "target"] as const;
+/** What a transfer mostly waits for. */
+export type TransferLimit = (typeof TRANSFER_LIMITS)[number];
+
+/** Progress of a snapshot, or of old log entries, that a leader sends to a member. */
 export interface SnapshotTransferProgress {
   readonly sentBytes: number;
   /** Estimated for an on-disk state machine; 0 if unknown. */
   readonly totalBytes: number;
   /** The average rate since the transfer began or was resumed. */
   readonly bytesPerSecond: number;
+  /** Absent until the transfer has waited for anything. Hosts before 0.12 do not report it. */
+  readonly limit?: TransferLimit;
 }
 
 /** A replica with data on this host, running or not. */

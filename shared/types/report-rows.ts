@@ -21,7 +21,7 @@ const CLOSE_ENTRIES = 500;
 /**
  * True if two statuses of a replica are equivalent for planning. All of these conditions must hold:
  * - The statuses differ only in their log positions.
- * - Every member is nearly caught up (see `isMemberNearlyCaughtUp`).
+ * - Every member is nearly caught up (see `isMemberNearlyCaughtUp`), and none is in the midst of a catch-up.
  * - The leader has heard from every member within `heardMs`, which is one report interval.
  *
  * So while a member lags or is silent, no two statuses count as equivalent.
@@ -117,7 +117,8 @@ function isSameProgress(was: ClusterInfo, row: ClusterInfo, heardMs: number): bo
 }
 
 function isSteady(row: ClusterInfo, member: MemberProgress, heardMs: number): boolean {
-  return isMemberNearlyCaughtUp(row, member) && member.silentMs <= heardMs;
+  const isCatchingUp = member.restoring === true || member.afterCopy === true || member.log !== undefined;
+  return isMemberNearlyCaughtUp(row, member) && !isCatchingUp && member.silentMs <= heardMs;
 }
 
 /** True if the member has acknowledged entries, lags by at most `CLOSE_ENTRIES`, and is not reported as behind. */

@@ -13,6 +13,7 @@ import type { Membership } from "../types/membership.js";
 import { emptyMembership } from "../types/membership.js";
 import type { RegistryView } from "../types/registry.js";
 import type { ClusterInfo } from "../types/replica-report.js";
+import { TRANSFER_LIMITS } from "../types/replica-report.js";
 import {
   decodeHostDelta,
   decodeHostRequest,
@@ -61,9 +62,20 @@ const membership: fc.Arbitrary<Membership> = fc
     return { lineage, configChangeIndex, ...groups, removed, ...pair };
   });
 
-const copy = fc.record({ sentBytes: uint, totalBytes: uint, bytesPerSecond: uint });
+const copy = fc.record(
+  { sentBytes: uint, totalBytes: uint, bytesPerSecond: uint, limit: fc.constantFrom(...TRANSFER_LIMITS) },
+  { requiredKeys: ["sentBytes", "totalBytes", "bytesPerSecond"] },
+);
 const progressRow = fc.record(
-  { replicaId: positive, match: uint, silentMs: uint, copy },
+  {
+    replicaId: positive,
+    match: uint,
+    silentMs: uint,
+    copy,
+    log: copy,
+    restoring: fc.constant(true),
+    afterCopy: fc.constant(true),
+  },
   { requiredKeys: ["replicaId", "match", "silentMs"] },
 );
 

@@ -19,6 +19,7 @@ import type {
   ShardLoad,
   SnapshotTransferProgress,
 } from "../types/replica-report.js";
+import { TRANSFER_LIMITS } from "../types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../types/report-sums.js";
 import type { ChildSlots } from "../types/split.js";
 import { SPLIT_PHASES, type SplitReport } from "../types/split.js";
@@ -450,12 +451,17 @@ function progressFromWire(m: drumline.v1.MemberProgress.$Properties): MemberProg
     match: checkUintField(m.match, "match"),
     silentMs: checkUintField(m.silentMs, "silentMs"),
     ...(m.copy ? { copy: copyFromWire(m.copy) } : {}),
+    ...(m.restoring ? { restoring: true } : {}),
+    ...(m.afterCopy ? { afterCopy: true } : {}),
+    ...(m.log ? { log: copyFromWire(m.log) } : {}),
     ...(m.behindMs ? { behindMs: checkUintField(m.behindMs, "behindMs") } : {}),
   };
 }
 
 function copyFromWire(m: drumline.v1.CopyProgress.$Properties): SnapshotTransferProgress {
+  const limit = TRANSFER_LIMITS.find((known) => known === m.limit);
   return {
+    ...(limit && { limit }),
     sentBytes: checkUintField(m.sentBytes, "sentBytes"),
     totalBytes: checkUintField(m.totalBytes, "totalBytes"),
     bytesPerSecond: checkUintField(m.bytesPerSecond, "bytesPerSecond"),

@@ -147,8 +147,10 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
   output.line(`load: ${rates}; size: ${sizeText(shard)}`);
   if (shard.limits !== undefined) output.line(`limits: ${limitsText(shard.limits)}`);
   output.line("");
-  const isCopied = (r: ManagedReplica): boolean => r.copiedBytes + r.copyBytes > 0;
-  const copies = shard.replicas.some(isCopied);
+  // Masters of 0.11 send only the figures of a snapshot.
+  const catchUpOf = ({ catchUp, copiedBytes, copyBytes, copyLeftMs }: ManagedReplica): string =>
+    catchUp ?? (copiedBytes + copyBytes > 0 ? transferProgressText(copiedBytes, copyBytes, copyLeftMs) : "");
+  const copies = shard.replicas.some(catchUpOf);
   const named = await fetchHostNameOrShortIdReplacer(admin);
   output.table(
     ["REPLICA", "HOST", "ROLE", "LEADER", "APPLIED", "RUNNING", "FAULT", ...(copies ? ["COPY"] : [])],
@@ -161,7 +163,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
         appliedText(r),
         r.running ? "yes" : "no",
         r.fault,
-        ...(copies ? [isCopied(r) ? transferProgressText(r.copiedBytes, r.copyBytes, r.copyLeftMs) : ""] : []),
+        ...(copies ? [catchUpOf(r)] : []),
       ];
     }),
   );

@@ -181,6 +181,7 @@ test("outside of its time window balancing stops, and says so; repairs continue"
 
 for (const [what, hostIds, during, after] of [
   ["while it sends a snapshot", ["h3"], { copiedBytes: 1 }, { copiedBytes: undefined }],
+  ["while a member catches up after a snapshot", ["h3"], { catchUp: { afterCopy: true } }, { catchUp: undefined }],
   ["to a replica that is not checked after a crash", ["h2", "h3"], { unchecked: true }, { unchecked: false }],
 ] as const) {
   test(`balance moves no leader ${what}`, () => {

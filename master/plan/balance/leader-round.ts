@@ -121,8 +121,8 @@ export class LeaderRound {
     if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs])) return "failed";
     if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return "changing";
     // A member that was away may be catching up from a snapshot, although the shard has no open operation. A new leader
-    // would have to send that snapshot again from the start, so keep the current leader.
-    if (leader.info.progress.some(({ copy }) => copy !== undefined)) return "changing";
+    // would have to send that snapshot again, or might lack the entries after it, so keep the current leader.
+    if (leader.info.progress.some(({ copy, afterCopy }) => copy !== undefined || afterCopy)) return "changing";
     const facts = this.#facts.get(led) ?? deriveShardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);
     if (facts.leader === undefined || isLeaderStalled(facts)) return "changing";

@@ -60,7 +60,11 @@ function keepsUp(ctx: PlanContext, info: ClusterInfo, replicaId: ReplicaId): boo
   for (const p of info.progress) {
     if (p.replicaId !== replicaId) continue;
     return (
-      p.match > 0 && p.behindMs === undefined && p.silentMs <= memberSilentMs && p.match + catchUpEntries >= info.commit
+      p.match > 0 &&
+      p.behindMs === undefined &&
+      p.restoring !== true &&
+      p.silentMs <= memberSilentMs &&
+      p.match + catchUpEntries >= info.commit
     );
   }
   return false;

@@ -394,7 +394,8 @@ function notLive(facts: ShardFacts | undefined): readonly WaitReason[] {
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
     // Likewise, "unconfirmed" is no problem while the leader's reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;
-    const { replicaId, hostId, role, condition, match, waiting: evidence } = m;
+    const { replicaId, hostId, role, condition, match } = m;
+    const evidence = m.restoring ? "it is restoring a snapshot" : m.waiting;
     waits.push({ kind: "memberNotLive", replicaId, hostId, role, condition, match, evidence });
   }
   return waits;

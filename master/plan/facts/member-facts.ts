@@ -55,7 +55,7 @@ export interface MemberFacts {
    * (simulator invariant M1, test/sim/system/invariants/m01-keep-quorum.ts).
    */
   readonly supportsQuorum: boolean;
-  /** True for a new member that has received its snapshot, but is not live yet because it is still restoring it. */
+  /** True for a member that has received its snapshot, but is not live yet because it is still restoring it. */
   readonly restoring: boolean;
   /** The member will not come back with its data. */
   readonly lost: boolean;
@@ -252,15 +252,18 @@ function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: 
   const { ctx, shard } = scope;
   const isNonVoter = facts.role === "nonVoting";
   const caughtUp = evidence.isLeader || isCaughtUp(scope, evidence, isNonVoter);
-  // A new member acknowledges its snapshot before it has restored it, so it looks caught up although it can neither
-  // serve nor lead yet. The planner waits for the restore only if the shard is large: a small snapshot is restored
-  // before the member's host reports again.
-  facts.restoring = isNonVoter && caughtUp && evidence.info?.pending === true && ctx.isLarge(shard.shardId);
+  // A member acknowledges its snapshot before it has restored it, so it looks caught up although it can neither serve
+  // nor lead yet. Leaders of 0.11 do not report a restore, so a large shard's new member also counts as restoring until
+  // its own host reports a membership.
+  const isPending = isNonVoter && caughtUp && evidence.info?.pending === true && ctx.isLarge(shard.shardId);
+  facts.restoring = isPending || evidence.seenByLeader?.restoring === true;
   // A stalled voter (one that applies no entries) continues to acknowledge entries, so it stays live. A stalled
   // non-voting member does not count as live, because it must not be promoted.
   const isUnfit = facts.restoring || (isNonVoter && isNotApplyingOrServing(facts));
   facts.live = facts.condition === "running" && caughtUp && !isUnfit;
-  facts.supportsQuorum = facts.live || (facts.condition === "silent" && trackUnreported(scope, evidence) && caughtUp);
+  const votesDuringRestore = facts.restoring && !isNonVoter && facts.condition === "running" && caughtUp;
+  facts.supportsQuorum =
+    facts.live || votesDuringRestore || (facts.condition === "silent" && trackUnreported(scope, evidence) && caughtUp);
 }
 
 /**
@@ -318,7 +321,7 @@ function trackCatchUp(
   const isCatchingUp = isNew ? !facts.live : isLagging(evidence, facts) && seenByLeader !== undefined;
   if (!isCatchingUp) return;
   const isUnheard = (seenByLeader?.silentMs ?? 0) > ctx.view.config.memberSilentMs;
-  const isLoading = isNew ? facts.restoring : isUnheard || info?.pending === true;
+  const isLoading = facts.restoring || (!isNew && (isUnheard || info?.pending === true));
   const follower = { shard, leader, replicaId, hostId, isLoading, step: isNew ? operation?.step : undefined };
   facts.progress = trackCatchUpProgress(ctx, follower);
   facts.progressProblem = checkProgress(ctx, follower, facts.progress);

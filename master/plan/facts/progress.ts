@@ -6,6 +6,7 @@
  * Invariants:
  * - A change of leader restarts the measurement, because the new leader sends the data from the beginning.
  * - A member that is loading a snapshot does not count as stalled during the time that a slow disk would need for that.
+ *   The measurement restarts when the restore ends, because the member has fallen behind meanwhile.
  * - The target host is not blamed if a transfer waits for its sender, or is slow because of the sender.
  */
 
@@ -33,6 +34,12 @@ const GROWTH = 4;
  */
 const ASSUMED_BYTES_PER_SECOND = 1_000_000;
 
+/**
+ * A restore may take this long in addition to the time that a slow disk needs, however short `downAfter` is. A state
+ * machine may compute for minutes without any sign of progress, and would need as long on another host.
+ */
+const RESTORE_MS_MIN = 600_000;
+
 /** A member whose catch-up progress is tracked, together with its shard and its leader. */
 export interface TrackedFollower {
   readonly shard: ShardRecord;
@@ -59,12 +66,13 @@ export function trackCatchUpProgress(ctx: PlanContext, follower: TrackedFollower
   const { nowMs } = ctx;
   const { commit, term } = leader.info;
   const reported = reportOf(follower);
-  const { match = 0, copy } = reported ?? {};
+  const { match = 0, copy, restoring: isRestoring = false } = reported ?? {};
   // While an operation is paused, its new member may not even have been started, so it cannot be expected to progress.
   const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || isNotApplyingOrServing(leader.info);
   const isSuspended = follower.step !== undefined && isPaused;
   const known = ctx.memory.lastProgress(shard.shardId, replicaId);
-  const last = known?.term === term && known.isSuspended === isSuspended ? known : undefined;
+  const last =
+    known?.term === term && known.isSuspended === isSuspended && known.isRestoring === isRestoring ? known : undefined;
   const isSameStep = last !== undefined && last.step === step;
 
   const sentBytes = copy?.sentBytes ?? 0;
@@ -92,11 +100,12 @@ export function trackCatchUpProgress(ctx: PlanContext, follower: TrackedFollower
   const record: CatchUpProgress = {
     term,
     isSuspended,
+    isRestoring,
     updatedMs: nowMs,
     step,
     match,
     sentBytes,
-    movedMs: isAtSamePosition && !awaitsTurn && canMove(ctx, follower) ? last.movedMs : nowMs,
+    movedMs: isAtSamePosition && !awaitsTurn && !isRestoring && canMove(ctx, follower) ? last.movedMs : nowMs,
     isMeasured,
     furthestBytes,
     smallestGap,
@@ -143,6 +152,7 @@ function keepsUp(
   // Under heavy writes a healthy member is always many entries behind, but never for long. So judge an established
   // member by time. The leader reports `behindMs` if the member has been behind for unusually long, or if the member
   // had acknowledged no entries when its lag began.
+  if (reported.restoring === true) return false;
   if (step === undefined) return reported.behindMs === undefined;
   // A new member keeps up if it is nearly caught up and has loaded its data. Its match index may seem unchanged then,
   // but that is no stall, because the index is reported only occasionally.
@@ -173,7 +183,9 @@ export function checkProgress(
   // Bytes count as sent when they enter the socket buffers, so the count does not advance while the buffers drain. If
   // the sender has little bandwidth, draining can outlast the timeout, and every target would appear stalled. So, once
   // bytes have been sent, the timeout is doubled for each failed operation of the shard.
-  const timeoutMs = limitMs * (furthestBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
+  // The same holds for a restore, so that even the slowest one is eventually allowed to finish.
+  const baseMs = record.isRestoring ? Math.max(limitMs, RESTORE_MS_MIN) : limitMs;
+  const timeoutMs = baseMs * (furthestBytes > 0 || record.isRestoring ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
   const forMs = ctx.nowMs - Math.max(gainedMs, excusedMs);
   if (forMs >= timeoutMs) return { kind: "stalled", forMs };
   const elapsedMs = ctx.nowMs - firstBytesMs;

@@ -84,6 +84,8 @@ export interface CatchUpProgress {
   /** The measurement starts again when the leader's term changes, or when the operation is paused or resumed. */
   readonly term: number;
   readonly isSuspended: boolean;
+  /** True while the leader reports that the member restores a snapshot. */
+  readonly isRestoring: boolean;
   readonly updatedMs: number;
   /** The current step of the operation that adds the member; 0 for a member that is not being added. */
   readonly step: number;

@@ -6,7 +6,7 @@
 
 import { pluralize } from "../../../shared/text/count.js";
 import { exactDurationText, roundedDurationText } from "../../../shared/text/duration.js";
-import { transferProgressText, transferTimeLeftMs } from "../../../shared/text/size-text.js";
+import { catchUpText } from "../../../shared/text/size-text.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { capacityShortageText } from "../costs/capacity-tracker.js";
 import { SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX, secondsText } from "../costs/split-pause.js";
@@ -160,10 +160,8 @@ const WAITS: Texts<WaitReason> = {
   targetStart: ({ hostId, awaits }) =>
     awaits === "list" ? `host ${hostId} has not listed its data yet` : "waiting for its restart",
   leaderFirst: ({ before }) => `transferring leadership ${before === "copy" ? "before the copy" : "first"}`,
-  copy: ({ hostId, match, commit, copy }) =>
-    copy === undefined
-      ? `copying to ${hostId}: ${match} of ${commit} log entries`
-      : `copying to ${hostId}: ${transferProgressText(copy.sentBytes, copy.totalBytes, transferTimeLeftMs(copy))}`,
+  copy: ({ hostId, match, commit, reported }) =>
+    `copying to ${hostId}: ${(reported && catchUpText(reported, commit)) || `${match} of ${commit} log entries`}`,
   newcomerBehind: ({ replicaId }) => `the new replica ${replicaId} is down or has not caught up`,
   newcomerNotApplied: ({ replicaId, index }) => `the new replica ${replicaId} has not applied entry ${index} yet`,
   oldVoterUnheard: ({ replicaId, hostId }) => `checking whether replica ${replicaId} on ${hostId} still runs`,

@@ -97,7 +97,7 @@ type OperationWait =
   | Case<"targetSilent", { hostId: HostId }>
   | Case<"targetStart", { hostId: HostId; awaits: "list" | "restart" }>
   | Case<"leaderFirst", { before: "copy" | "removal" }>
-  | Case<"copy", Replica & { match: number; commit: number; copy: MemberProgress["copy"] }>
+  | Case<"copy", Replica & { match: number; commit: number; reported: MemberProgress | undefined }>
   | Case<"newcomerBehind", { replicaId: ReplicaId }>
   | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
   | Case<"oldVoterUnheard", Replica>

@@ -50,3 +50,20 @@ test("a short gap in the leader's reports does not restart the timeout of a stal
   assert.ok(!hasFailed());
   assert.ok(world.runUntil(hasFailed, 0.75 * CONFIG.progressMs));
 });
+
+test("a voter that falls behind during a long restore is not replaced, unless the restore never ends", () => {
+  const replacesAfter = (restoreMs: number): boolean => {
+    const world = World.ready(4, [{}]);
+    world.run(10_000);
+    const { membership, leader } = world.shards.get(1) ?? assert.fail();
+    const [replicaId, hostId] = [...membership.voters].find(([id]) => id !== leader) ?? assert.fail();
+    const voter = world.host(Number(hostId.slice(1))).replica(1, replicaId) ?? assert.fail();
+    Object.assign(voter, { behindMs: 60_000, catchUp: { restoring: true, afterCopy: true } });
+    world.run(restoreMs);
+    voter.catchUp = { afterCopy: true };
+    world.run(CONFIG.progressMs / 2);
+    return [...world.state.history, ...world.state.operations.values()].some(({ kind }) => kind !== "create");
+  };
+  assert.ok(CONFIG.progressMs < 120_000);
+  assert.deepEqual([replacesAfter(120_000), replacesAfter(700_000)], [false, true]);
+});

@@ -442,7 +442,7 @@ function catchUp(running: RunningOperation, target: ReplicaLocation): OperationP
   const member = memberOf(facts, target);
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
-  const copy = progress.find(({ replicaId }) => replicaId === target.replicaId)?.copy;
+  const reported = progress.find(({ replicaId }) => replicaId === target.replicaId);
   if (member?.restoring === true) return running.wait({ kind: "copyLoading" });
   if (!ctx.current.has(target.hostId)) return running.wait({ kind: "targetSilent", hostId: target.hostId });
   return running.wait({
@@ -451,7 +451,7 @@ function catchUp(running: RunningOperation, target: ReplicaLocation): OperationP
     hostId: target.hostId,
     match,
     commit,
-    copy,
+    reported,
   });
 }
 

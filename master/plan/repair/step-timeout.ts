@@ -30,7 +30,8 @@ export function checkStepTimeout(
     if (progress === undefined || ctx.nowMs - progress.movedMs < catchUpStallMs) return undefined;
     return { state: "failed", note: `no progress beyond index ${progress.match}` };
   }
-  if (stepKind !== "promote" && stepKind !== "remove") return undefined;
+  // A restore may be reported only after the step `catchUp`. It has its own timeout (facts/progress.ts).
+  if ((stepKind !== "promote" && stepKind !== "remove") || progress?.isRestoring === true) return undefined;
   // A member that had caught up may lag again or be cut off, while its host continues to report.
   if (progress !== undefined && ctx.nowMs - progress.notLiveSinceMs >= catchUpStallMs)
     return { state: "canceled", note: `the new replica ${replicaId} is down or has not caught up` };

@@ -106,9 +106,7 @@ export function collectReplicaInfo(replica: Replica, nowMs: TimeMs, options: Sha
 
 function progressOf({ snapshotter }: Replica, peer: PeerStatus, nowMs: TimeMs): MemberProgress {
   const { replicaId, match, lastContactMs } = peer;
-  const copy = snapshotter.progressTo(replicaId);
-  const progress = { replicaId, match, silentMs: Math.max(0, Math.round(nowMs - lastContactMs)) };
-  return copy === undefined ? progress : { ...progress, copy };
+  return { replicaId, match, silentMs: Math.max(0, Math.round(nowMs - lastContactMs)), ...snapshotter.catchUpOf(peer) };
 }
 
 /** All replicas of the host, including those with damaged data. */

@@ -518,6 +518,7 @@ export class Replica
   /** Entries that the core waits for have been read from disk. */
   entriesFetched(): void {
     if (!this.working) return;
+    this.snapshotter.entriesFetched();
     this.raft.entriesFetched();
     this.ready();
   }

@@ -5,6 +5,8 @@
  *
  * Invariants:
  * - The usual latency is learned only while no snapshot is transferred, so that a long repair never becomes the norm.
+ *   Writes may be slower for another reason, such as the very failure that is being repaired. So transfers that keep
+ *   yielding stop for a moment, and the latency of that moment becomes the usual one.
  * - The delays that are reported add up to no more than those of the proposals. So a few late writes cannot slow down
  *   hundreds of chunks.
  */
@@ -30,6 +32,11 @@ const RECENT_MS = 1_000;
  * could never recover from 0.
  */
 const USUAL_MS_MIN = 0.5;
+/**
+ * Transfers stop for `forMs` once they have paused for `firstAfterMs` in total, and again after each `againAfterMs` of
+ * pauses. The latency is measured after `settleMs`, when the last chunks have had their effect.
+ */
+const STOP = { firstAfterMs: 1_500, againAfterMs: 10_000, forMs: 500, settleMs: 200 } as const;
 
 /** Measures how much snapshot transfers increase the latency of this host's proposals. */
 export class ClientDelay {
@@ -40,6 +47,10 @@ export class ClientDelay {
   #unreportedMs = 0;
   #sampledMs: TimeMs = Number.NEGATIVE_INFINITY;
   #copiedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** How much longer transfers may pause for clients before they stop. */
+  #pausesLeftMs: number = STOP.firstAfterMs;
+  /** The last stop, with the latencies that were measured in it. */
+  #stop = { untilMs: Number.NEGATIVE_INFINITY, sumMs: 0, count: 0 };
 
   constructor(now: () => TimeMs) {
     this.#now = now;
@@ -50,12 +61,19 @@ export class ClientDelay {
     const nowMs = this.#now();
     this.#recentMs += (tookMs - this.#recentMs) * (nowMs - this.#sampledMs > RECENT_MS ? 1 : WEIGHT);
     this.#sampledMs = nowMs;
+    const stop = this.#stop;
+    if (nowMs <= stop.untilMs && nowMs >= stop.untilMs - STOP.forMs + STOP.settleMs) {
+      stop.sumMs += tookMs;
+      stop.count += 1;
+      this.#usualMs = Math.max(USUAL_MS_MIN, stop.sumMs / stop.count);
+    }
     const usualMs = this.#usualMs ?? tookMs;
     if (nowMs - this.#copiedMs <= RECENT_MS) {
       this.#unreportedMs += Math.max(0, tookMs - TOLERANCE * usualMs);
       return;
     }
     this.#unreportedMs = 0;
+    this.#pausesLeftMs = STOP.firstAfterMs;
     this.#usualMs = Math.max(USUAL_MS_MIN, tookMs > usualMs ? usualMs * STEP : usualMs / STEP);
   }
 
@@ -70,5 +88,16 @@ export class ClientDelay {
     const delayMs = Math.min(this.#unreportedMs, share * Math.max(0, this.#recentMs - TOLERANCE * this.#usualMs));
     this.#unreportedMs -= delayMs;
     return delayMs;
+  }
+
+  /** Records that a transfer wants to pause for the sake of clients. Returns how long it must pause, which may be longer. */
+  pause(wantedMs: number): number {
+    const nowMs = this.#now();
+    this.#pausesLeftMs -= wantedMs;
+    if (this.#pausesLeftMs <= 0) {
+      this.#pausesLeftMs = STOP.againAfterMs;
+      this.#stop = { untilMs: nowMs + STOP.forMs, sumMs: 0, count: 0 };
+    }
+    return Math.max(wantedMs, this.#stop.untilMs - nowMs);
   }
 }

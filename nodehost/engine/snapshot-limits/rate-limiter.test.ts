@@ -20,6 +20,7 @@ async function passed(bytesPerSecond: number, delayMs = 0): Promise<number[]> {
   const timers = { after, soon: (call: () => void) => after(0, call), every: after };
   const limit = new SnapshotRateLimiter({ now: () => nowMs, timers }, bytesPerSecond, {
     copied: (share = 1) => share * delayMs,
+    pause: (wantedMs) => wantedMs,
   });
   async function* chunks() {
     for (let i = 0; i < 4; i++) yield CHUNK;

@@ -7,6 +7,7 @@
  */
 import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
+import type { TransferLimit } from "../../../shared/types/replica-report.js";
 import type { ClientDelay } from "./client-delay.js";
 
 /**
@@ -30,14 +31,20 @@ const FLOOR_BYTES_PER_SECOND_MAX = 6_250_000;
  */
 export class SnapshotRateLimiter {
   readonly #env: Pick<Env, "now" | "timers">;
-  readonly #clients: Pick<ClientDelay, "copied">;
+  readonly #clients: Pick<ClientDelay, "copied" | "pause">;
   readonly #configured: number;
   #bytesPerSecond: number;
   /** The earliest time at which the next chunk may pass without exceeding the rate. */
   #freeAtMs = 0;
+  /** The share of the last chunk's time that was a pause for clients. */
+  #clientShare = 0;
 
   /** If `bytesPerSecond` is 0 there is no fixed rate, and transfers slow down only when they delay clients. */
-  constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number, clients: Pick<ClientDelay, "copied">) {
+  constructor(
+    env: Pick<Env, "now" | "timers">,
+    bytesPerSecond: number,
+    clients: Pick<ClientDelay, "copied" | "pause">,
+  ) {
     this.#env = env;
     this.#clients = clients;
     this.#configured = bytesPerSecond;
@@ -61,12 +68,27 @@ export class SnapshotRateLimiter {
     return pause(this.#env.timers, startMs - nowMs);
   }
 
-  /** Yields the same chunks, as fast as the limit allows. */
-  async *paced(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  /** Yields the same chunks, as fast as the limit allows. Adds the time that it waits to `waitedMs`, by cause. */
+  async *paced(
+    chunks: AsyncIterable<Uint8Array>,
+    waitedMs?: Record<TransferLimit, number>,
+  ): AsyncGenerator<Uint8Array> {
+    const { now } = this.#env;
+    let askedMs = now();
     for await (const chunk of chunks) {
+      const [readMs, clientShare] = [now(), this.#clientShare];
       await this.take(chunk.length);
-      this.#freeAtMs = Math.max(this.#freeAtMs, this.#env.now()) + this.#pauseForClients(chunk.length);
+      const passedMs = now();
+      const pauseMs = this.#pauseForClients(chunk.length);
+      this.#clientShare = pauseMs === 0 ? 0 : pauseMs / (pauseMs + Math.max(0, this.#freeAtMs - passedMs));
+      this.#freeAtMs = Math.max(this.#freeAtMs, passedMs) + pauseMs;
       yield chunk;
+      if (waitedMs === undefined) continue;
+      waitedMs.source += readMs - askedMs;
+      waitedMs.clients += (passedMs - readMs) * clientShare;
+      waitedMs.bandwidth += (passedMs - readMs) * (1 - clientShare);
+      askedMs = now();
+      waitedMs.target += askedMs - passedMs;
     }
   }
 
@@ -74,6 +96,9 @@ export class SnapshotRateLimiter {
     const wantedMs = PAUSE_FACTOR * this.#clients.copied(bytes / LIMITS.snapshotChunkBytes);
     const rate = this.#bytesPerSecond || Number.POSITIVE_INFINITY;
     const floor = Math.min(rate / SLOWDOWN_MAX, FLOOR_BYTES_PER_SECOND_MAX);
-    return Math.min(wantedMs, 1000 * (bytes / floor - bytes / rate));
+    const pauseMs = Math.min(wantedMs, 1000 * (bytes / floor - bytes / rate));
+    // Streams that share this limiter must not each add the whole of a stop.
+    const owedMs = Math.max(0, this.#freeAtMs - this.#env.now());
+    return Math.max(pauseMs, this.#clients.pause(pauseMs) - owedMs);
   }
 }

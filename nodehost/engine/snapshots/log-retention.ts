@@ -85,6 +85,12 @@ export class LogRetention {
     return false;
   }
 
+  /** True if `to` has its snapshot, and has not caught up yet. */
+  isCatchingUp(to: ReplicaId): boolean {
+    this.review();
+    return this.#pins.get(to)?.isSent === true;
+  }
+
   /** Starts retaining the entries after `index`, because a snapshot at that index is being sent to `to`. */
   sending(to: ReplicaId, index: Index): void {
     this.#pins.set(to, { index, isSent: false });

@@ -3,7 +3,6 @@
  * while the state machine writes it. log-retention.ts keeps the entries that the receiver needs after the snapshot.
  */
 
-import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { type SnapshotMeta, toWitnessSnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
@@ -17,6 +16,7 @@ import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../ports/config.js";
 import type { ReplicaDeps } from "../ports/ports.js";
 import { isSystemBusyError } from "../snapshot-limits/send-slots.js";
+import { SnapshotTransferMeter } from "../snapshot-limits/transfer-meter.js";
 import { LogRetention } from "./log-retention.js";
 
 /**
@@ -112,7 +112,7 @@ export class SnapshotOutbox {
     const sending: Sending = {
       index: newest.index,
       totalBytes: 0,
-      meter: new SnapshotTransferMeter(this.#deps.env.now),
+      meter: new SnapshotTransferMeter(this.#deps.env.now, this.#deps.sendRate),
     };
     this.#sending.set(to, sending);
     this.pins.sending(to, newest.index);
@@ -153,7 +153,7 @@ export class SnapshotOutbox {
   async #stream(request: SnapshotSendRequest, newest: SnapshotMeta, sending: Sending): Promise<void> {
     const { shardId, replicaId, raft } = this.#replica;
     const { to, term } = request;
-    const { events, transport, sendRate } = this.#deps;
+    const { events, transport, logger } = this.#deps;
     const target = memberAddressOf(raft.membership, to);
     if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is not a member`);
     const source = request.witness ? nothingOf(newest) : await this.#open(newest, true);
@@ -169,9 +169,12 @@ export class SnapshotOutbox {
       const { meter } = sending;
       const paced =
         Symbol.asyncIterator in chunks
-          ? meter.count(sendRate.paced(chunks))
-          : { from: (at: number) => meter.count(sendRate.paced(chunks.from(at)), at) };
+          ? meter.count(chunks)
+          : { from: (at: number) => meter.count(chunks.from(at), at) };
+      const about = () => ({ shardId, replicaId, to, index: meta.index, ...meter.progress(sending.totalBytes) });
+      meter.onProgress = () => logger.info(about(), "sending a snapshot, because the log lacks the member's entries");
       await transport.sendSnapshot(target, header, paced, this.#signal);
+      logger.info(about(), "sent a snapshot");
       this.#deps.latency.sendSnapshot.observe(this.#deps.env.now() - beganMs);
     } finally {
       await source.close();
@@ -213,37 +216,5 @@ export class SnapshotOutbox {
     if (!working) return;
     raft.snapshotSent(to, index, ok);
     this.#replica.ready();
-  }
-}
-
-/** Measures how far a snapshot has been sent, and how fast. Costs one addition per chunk. */
-export class SnapshotTransferMeter {
-  readonly #now: Env["now"];
-  #sentBytes = 0;
-  /** The offset in the snapshot at which this transfer began. It is above 0 if an interrupted transfer was resumed. */
-  #firstByte = 0;
-  #beganMs: TimeMs;
-
-  constructor(now: Env["now"]) {
-    this.#now = now;
-    this.#beganMs = now();
-  }
-
-  /** Yields `chunks` and counts their bytes. `position` is the offset of the first chunk in the snapshot. */
-  async *count(chunks: AsyncIterable<Uint8Array>, position = 0): AsyncGenerator<Uint8Array> {
-    this.#firstByte = position;
-    this.#sentBytes = position;
-    this.#beganMs = this.#now();
-    for await (const chunk of chunks) {
-      yield chunk;
-      this.#sentBytes += chunk.length;
-    }
-  }
-
-  /** `totalBytes`: size of the snapshot, 0 if unknown. */
-  progress(totalBytes: number): SnapshotTransferProgress {
-    const seconds = Math.max(1, this.#now() - this.#beganMs) / 1_000;
-    const bytesPerSecond = Math.round((this.#sentBytes - this.#firstByte) / seconds);
-    return { sentBytes: this.#sentBytes, totalBytes, bytesPerSecond };
   }
 }

@@ -7,16 +7,17 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
-import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import type { SnapshotTransferProgress } from "../../../shared/types/replica-report.js";
+import type { Index, TimeMs } from "../../../shared/types/ids.js";
+import type { MemberProgress } from "../../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
 import type { LogUpdate } from "../../logdb/port.js";
-import type { SnapshotSendRequest } from "../../raft/types.js";
+import type { PeerStatus, SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
 import { statedSizeOf } from "../limits/shard-size.js";
 import { isSnapshotSettingUserSpecified } from "../ports/config.js";
 import type { ReplicaDeps } from "../ports/ports.js";
+import { CATCH_UP_LOG_INTERVAL_MS, logProgressOf } from "../snapshot-limits/transfer-meter.js";
 import { compactionIndexBySize, neededByPeersAfter } from "./log-retention.js";
 import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
@@ -69,6 +70,8 @@ export class Snapshotter {
   refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
   #syncTimer: TimerHandle | undefined;
+  /** When a catch-up from the log was last logged. */
+  #loggedMs: TimeMs | undefined;
   #pruning: Promise<void> | undefined;
 
   constructor(replica: SnapshottingReplica, deps: ReplicaDeps, newest: SnapshotMeta | undefined) {
@@ -100,9 +103,30 @@ export class Snapshotter {
     return this.#pruning;
   }
 
-  /** Progress of the snapshot that is being sent to this member; undefined if there is none. */
-  progressTo(to: ReplicaId): SnapshotTransferProgress | undefined {
-    return this.#outbox?.progressTo(to);
+  /** How this leader's peer catches up; empty if it keeps up, or is away. */
+  catchUpOf(peer: PeerStatus): Pick<MemberProgress, "copy" | "restoring" | "afterCopy" | "log"> {
+    const copy = this.#outbox?.progressTo(peer.replicaId);
+    if (copy !== undefined) return { copy };
+    if (!peer.active) return {};
+    const log = logProgressOf(peer, this.#deps.env.now());
+    const afterCopy = this.#outbox?.pins.isCatchingUp(peer.replicaId) === true;
+    return { ...(peer.restoring && { restoring: true }), ...(afterCopy && { afterCopy }), ...(log && { log }) };
+  }
+
+  /** Called when old entries were read for a peer. Logs a long catch-up now and then. */
+  entriesFetched(): void {
+    const { shardId, replicaId, raft } = this.#replica;
+    const nowMs = this.#deps.env.now();
+    if (this.#loggedMs !== undefined && nowMs - this.#loggedMs < CATCH_UP_LOG_INTERVAL_MS) return;
+    const { peers, commit } = raft.status();
+    for (const peer of peers) {
+      const log = peer.active && logProgressOf(peer, nowMs);
+      if (!log) continue;
+      this.#loggedMs = nowMs;
+      const { sentBytes, bytesPerSecond } = log;
+      const about = { shardId, replicaId, to: peer.replicaId, sentBytes, bytesPerSecond };
+      this.#deps.logger.info({ ...about, entriesLeft: commit - peer.match }, "a member catches up from the log");
+    }
   }
 
   cancel(): void {
@@ -339,6 +363,7 @@ export class Snapshotter {
     this.#nextAt = this.#schedule(meta.index);
     this.#mark();
     void this.#prune(meta);
+    this.#deps.logger.info({ shardId, replicaId, index: meta.index }, "restored a snapshot");
     this.#deps.events({ type: "snapshotRecovered", shardId, replicaId, index: meta.index });
   }
 

@@ -35,6 +35,11 @@ export interface ManagedReplica {
   readonly copyBytes: number;
   /** Estimated remaining time of the snapshot transfer; 0 if unknown or if no snapshot is being sent. */
   readonly copyLeftMs: number;
+  /**
+   * For people: what the replica gets from its leader to catch up, how fast, and what limits it. Absent if the replica
+   * keeps up.
+   */
+  readonly catchUp?: string;
 }
 
 /** A shard, as the masters see it. */
@@ -291,6 +296,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
       copiedBytes: r.copy?.sentBytes ?? 0,
       copyBytes: r.copy?.totalBytes ?? 0,
       copyLeftMs: transferTimeLeftMs(copyFromWire(r.copy)),
+      ...(r.catchUp ? { catchUp: r.catchUp } : {}),
     })),
     ...(s.splitInto?.length ? { splitInto: s.splitInto } : {}),
     ...(s.writeRefusal ? { writeRefusal: s.writeRefusal } : {}),

@@ -11,8 +11,8 @@ for (const onDisk of [false, true]) {
   const options = { segmentBytes: 8 * MIB, stateBytes: 10 * MIB, onDisk };
 
   test(`a member that missed less than the state gets the log, also from a new leader (on disk: ${onDisk})`, async () => {
-    const { seen, write, lead, end } = await beginAbsence({ ...options, config: { snapshotEntries: 1_200 } });
-    await write(150, new Uint8Array(5_000), Array(10).fill(SHARD));
+    const { seen, write, lead, end } = await beginAbsence({ ...options, config: { snapshotEntries: 1_500 } });
+    await write(190, new Uint8Array(5_000), Array(10).fill(SHARD));
     assert.equal(seen.saved.get(SHARD), 2);
     await lead(1);
     await end();
@@ -50,7 +50,7 @@ test("a voter whose restore takes two minutes needs one snapshot, even if it fal
   const { sim, seen, write, end } = await beginAbsence({ segmentBytes: MIB / 2, stateBytes: 100, config });
   const command = new Uint8Array(100);
   await write(50, command);
-  sim.machine(AWAY).appFaults.restoreMs = 120_000;
+  sim.machine(AWAY).appFaults.nextRestore.set(SHARD, () => 120_000);
   sim.network.heal();
   const startMs = sim.world.nowMs;
   while (sim.world.nowMs < startMs + 110_000) {

@@ -6,8 +6,10 @@ import { OpError } from "../../../shared/errors.js";
 export class AppFaults {
   /** Time that each update takes; Infinity: it hangs until `clear`. */
   updateMs = 0;
-  /** Time that each restore of a snapshot takes, after the snapshot has been read. */
-  restoreMs = 0;
+  /** Called at each restore. Returns how much longer the restore takes, after the snapshot has been read. */
+  restoreMs = (): number => 0;
+  /** By shard, a function that is called at its next restore, and adds to `restoreMs`. */
+  readonly nextRestore = new Map<number, () => number>();
   /** Updates with such a command hang. */
   hangsOn: ((command: Uint8Array) => boolean) | undefined;
   /** Number of machines that were created. */
@@ -52,7 +54,6 @@ export class AppFaults {
   /** Later updates are normal, and hanging ones never end. */
   processEnded(): void {
     this.updateMs = 0;
-    this.restoreMs = 0;
     this.hangsOn = undefined;
     this.#hanging.clear();
   }
@@ -77,10 +78,12 @@ export class AppFaults {
     const update = machine.update.bind(machine);
     this.created += 1;
     this.#hanging.delete(shardId);
+    this.nextRestore.delete(shardId);
     machine.update = (entries) => this.#delayOf(shardId, entries)?.then(() => update(entries)) ?? update(entries);
     const recover = machine.recoverFromSnapshot.bind(machine);
     machine.recoverFromSnapshot = (source, signal, ...rest) => {
-      const { restoreMs } = this;
+      const restoreMs = this.restoreMs() + (this.nextRestore.get(shardId)?.() ?? 0);
+      this.nextRestore.delete(shardId);
       const recovered = recover(source, signal, ...rest);
       return restoreMs === 0 ? recovered : recovered.then(() => pause(this.#timers, restoreMs, signal));
     };

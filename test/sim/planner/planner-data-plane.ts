@@ -51,6 +51,8 @@ export class WorldReplica {
   behindMs?: number;
   /** The replica has acknowledged its first snapshot, and its state machine is still reading it. */
   restoring?: boolean;
+  /** What the leader reports about its catch-up. */
+  catchUp?: Pick<ClusterInfo["progress"][number], "restoring" | "afterCopy" | "log"> | undefined;
 }
 
 export class WorldHost {
@@ -474,6 +476,7 @@ export class WorldModel {
           match: member?.match ?? 0,
           silentMs,
           ...copy,
+          ...member?.catchUp,
           ...(member?.behindMs && { behindMs: member.behindMs }),
         });
         // A host that sends anything is not silent, even if one of its replicas does not run.
