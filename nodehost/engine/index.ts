@@ -8,7 +8,6 @@ export type { ReloadableConfig } from "./lifecycle/reload.js";
 export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./lifecycle/sole-member.js";
 export type { ReplicaStartSpec } from "./lifecycle/start.js";
 export { buildLogWithoutOwnRemoval, readStoppedMembership } from "./lifecycle/stopped-membership.js";
-export { statedSizeOf } from "./limits/shard-size.js";
 export type { PeerConnectionState } from "./peer-reachability.js";
 export {
   checkAutoPromoteMaxLag,
@@ -45,4 +44,5 @@ export {
   RequestState,
   requestErrorOf,
 } from "./requests/requests.js";
+export { statedSizeOf } from "./snapshots/shard-size.js";
 export type { SnapshotOptions } from "./snapshots/snapshotter.js";

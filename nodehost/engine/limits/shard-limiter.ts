@@ -23,9 +23,9 @@ import {
 import type { StateMachine } from "../../rsm/state-machine.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { RequestState } from "../requests/requests.js";
+import { limitedSizeOf, statedSizeOf } from "../snapshots/shard-size.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 import { CallRate } from "./call-rate.js";
-import { limitedSizeOf, statedSizeOf } from "./shard-size.js";
 
 /** The size of a shard on disk is read at most once in this time, because reading it takes a call of LMDB. */
 const DISK_SIZE_CACHE_MS = 2;

@@ -14,11 +14,11 @@ import type { LogUpdate } from "../../logdb/port.js";
 import type { PeerStatus, SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
-import { statedSizeOf } from "../limits/shard-size.js";
 import { isSnapshotSettingUserSpecified } from "../ports/config.js";
 import type { ReplicaDeps } from "../ports/ports.js";
 import { CATCH_UP_LOG_INTERVAL_MS, logProgressOf } from "../snapshot-limits/transfer-meter.js";
 import { compactionIndexBySize, neededByPeersAfter } from "./log-retention.js";
+import { statedSizeOf } from "./shard-size.js";
 import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */

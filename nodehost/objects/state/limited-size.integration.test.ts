@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ESTIMATE_STATE_BYTES } from "../../../shared/types/storage.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { limitedSizeOf } from "../../engine/limits/shard-size.js";
+import { limitedSizeOf } from "../../engine/snapshots/shard-size.js";
 import { defineObject } from "../../objects.js";
 import { TableCache } from "../table/table-cache.js";
 import { DiskObjectMachine } from "./disk-machine.js";
