@@ -5,7 +5,7 @@
  * planning. update-recovery.ts applies these commands.
  */
 import { type Infer, type InferKinds, list, record, text, u64 } from "../../shared/codec/record.js";
-import { MembershipCodec } from "./state/records.js";
+import { MembershipCodec } from "./state/field-codecs.js";
 import { ShardSpec } from "./state/types.js";
 
 /** A shard that appears in host reports but is unknown to shard 0, with the spec and membership to record for it. */

@@ -25,7 +25,7 @@ import {
 import { firstSlotOfNthEqualRange, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ShardSlots } from "../../../shared/types/registry.js";
-import { LimitChangesCodec } from "./records.js";
+import { LimitChangesCodec } from "./field-codecs.js";
 import type { KeyspaceGrowth } from "./splits.js";
 import type { ReadonlyTable } from "./table.js";
 import { ReplicaLocation, ShardDefaults, ShardSpec } from "./types.js";

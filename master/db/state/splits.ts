@@ -24,7 +24,7 @@ import {
   u64,
 } from "../../../shared/codec/record.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { MembershipCodec } from "./records.js";
+import { MembershipCodec } from "./field-codecs.js";
 import type { ReadonlyTable } from "./table.js";
 import { ReplicaLocation, type ShardRecord } from "./types.js";
 

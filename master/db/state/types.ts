@@ -24,7 +24,7 @@ import {
   text,
   u64,
 } from "../../../shared/codec/record.js";
-import { DataSets, Labels, MarkedLimits, MembershipCodec, Settings } from "./records.js";
+import { DataSets, Labels, MarkedLimits, MembershipCodec, Settings } from "./field-codecs.js";
 
 /** The properties that a host reports about itself. They are committed to shard 0 when they change. */
 export const HostFacts = record({
