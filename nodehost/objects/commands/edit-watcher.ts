@@ -5,7 +5,9 @@ import { isMap, isPlain, isSet } from "../../../shared/objects/value-kinds.js";
  * The methods that change an array, a Map or a Set. They read their container too, which is no use of an earlier edit.
  * `pop` and `shift` are missing, because they are also a way to read an element of a copy.
  */
-const MUTATORS = new Set<unknown>("push unshift splice sort reverse fill copyWithin set add delete clear".split(" "));
+const MUTATORS: ReadonlySet<unknown> = new Set(
+  "push unshift splice sort reverse fill copyWithin set add delete clear".split(" "),
+);
 
 /** Records the edits of some values, and whether any edit is read. Edits of a Date or a byte array are not seen. */
 export class EditWatcher {
