@@ -37,7 +37,7 @@ test("the first concern that forbids a transfer is reported, and lesser concerns
   assert.equal(findConcernBarringMemberAsLeader(ctx, facts, healthy, "evacuate"), undefined);
 
   const unchecked = { ...healthy, unready: "being checked after a crash" };
-  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "balance"), "unchecked");
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "balance"), "unready");
   assert.equal(findConcernBarringMemberAsLeader(ctx, facts, unchecked, "evacuate"), undefined);
   assert.equal(
     leaderCandidatePenalty(ctx, facts, unchecked, "evacuate"),

@@ -42,7 +42,7 @@ export const LEADER_ELIGIBILITY = {
   notLive:        { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
   unconfirmed:    { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
   applyTrouble:   { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
-  unchecked:      { balance: "no",  evacuate: "last",   admin: "yes", cutOff: "last" },
+  unready:        { balance: "no",  evacuate: "last",   admin: "yes", cutOff: "last" },
   behind:         { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
   hostEvacuated:  { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
   hostNotUp:      { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
@@ -146,7 +146,7 @@ function applies(ctx: PlanContext, concern: LeaderConcern, { leader }: Candidate
       return isUnconfirmed;
     case "applyTrouble":
       return member.trouble !== undefined;
-    case "unchecked":
+    case "unready":
       return (member.unready ?? "") !== "";
     case "behind":
       return member.progress !== undefined;
@@ -182,7 +182,7 @@ function appliesToHost(ctx: PlanContext, concern: LeaderConcern, hostId: HostId)
     case "notLive":
     case "unconfirmed":
     case "applyTrouble":
-    case "unchecked":
+    case "unready":
     case "behind":
       return false;
   }

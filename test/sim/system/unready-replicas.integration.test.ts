@@ -49,7 +49,7 @@ test("reads do not wait for the backlog of a restarted host, and the masters kno
     facts.voters.find((voter) => voter.hostId === hostId),
     "the restarted voter",
   );
-  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, member, "balance"), "unchecked");
+  assert.equal(findConcernBarringMemberAsLeader(ctx, facts, member, "balance"), "unready");
 
   const direct = new HostClient(defined(system.apiAddresses[number], "an address"), system.clientAccess());
   await world.until(direct.read(shardId, encodeKvQuery({ op: "get", key: encodeKvText("a") })), 500);
