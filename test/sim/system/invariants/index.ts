@@ -28,6 +28,7 @@ import { m25 } from "./m25-stuck-pairs-end.js";
 import { m26 } from "./m26-longest-log-continues.js";
 import { m27 } from "./m27-removed-replicas-stop-last.js";
 import { m28 } from "./m28-limits-stay-enforced.js";
+import { m29 } from "./m29-outages-happened.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
@@ -61,6 +62,7 @@ export function allInvariants(sight: Sight): readonly Invariant[] {
     m26,
     m27,
     m28,
+    m29,
   ];
   return all.map((make) => make(sight));
 }
