@@ -28,6 +28,11 @@ const POLL_MS = 500;
  */
 const LEADER_BACKOFF_MS = 60_000;
 const LEADER_BACKOFF_MS_MAX = 3_600_000;
+/**
+ * The delay that a replica reports until it has caught up. Its measured delay begins at 0 whatever its backlog, so that
+ * busy voters would take themselves for slow, and stop offering to serve in its place.
+ */
+const CATCHING_UP_DELAY_MS = 3_600_000;
 
 interface Case {
   readonly diagnosis: ApplyDiagnosis;
@@ -105,7 +110,7 @@ export class ApplyMonitor {
       ...applyHeaderOf(replica, query.from),
       type: HostMessageType.ApplyResp,
       applied: replica.rsm.applied,
-      delayMs: Math.round(replica.applyDelay?.peakDelayMs(nowMs) ?? 0),
+      delayMs: replica.isCatchingUp ? CATCHING_UP_DELAY_MS : Math.round(replica.applyDelay?.peakDelayMs(nowMs) ?? 0),
       mayLead: isFit && !isBackingOff && !this.isOpening && replica.whyUnready === "",
     });
   }

@@ -17,13 +17,14 @@ async function started(seed: number, { onDisk = false } = {}) {
   const cluster = await SimCluster.open({ seed, rttMs: 50 });
   const { world } = cluster;
   const config = { shardId: SHARD, electionTicks: ELECTION_MS / 50 };
+  const pace = { updateMs: UPDATE_MS };
   const unchecked = new Set<number>();
   const { timers } = world.hostEnv(silentLogger).env;
   const slow: App = {
     name: "slow",
     kind: "memory",
     create: () => ({
-      update: () => pause(timers, UPDATE_MS).then(() => ({ value: 1 })),
+      update: () => pause(timers, pace.updateMs).then(() => ({ value: 1 })),
       lookup: () => undefined,
       saveSnapshot: () => assert.fail("no snapshot is due"),
       recoverFromSnapshot: () => assert.fail("no snapshot is due"),
@@ -45,6 +46,7 @@ async function started(seed: number, { onDisk = false } = {}) {
     leader,
     follower: (leader + 1) % 3,
     third: (leader + 2) % 3,
+    pace,
     unchecked,
     write,
     info: (number: number) => cluster.host(number).getShardInfo(SHARD),
@@ -100,6 +102,19 @@ test("a replica that has caught up once keeps answering reads in an overload", a
   await world.run(1_000);
   assert.ok(info(follower).applied < info(follower).commit);
   assert.equal((await read(follower)).code, undefined);
+  await cluster.close();
+});
+
+test("a replica that has just restarted is no evidence that the others are slow", async () => {
+  const { cluster, world, leader, follower, third, pace, info, restart, write } = await started(1);
+  cluster.crash(follower);
+  // Both remaining voters lag alike. The restarted replica gets no entries yet, so it measures no delay.
+  pace.updateMs = 2_500;
+  for (let n = 0; n < 10; n++, await world.run(2_000)) write(leader);
+  cluster.network.partition([cluster.machine(follower).address], [cluster.machine(leader).address]);
+  await restart(follower);
+  for (let ms = 0; ms < 3_000; ms += 100, await world.run(100))
+    assert.deepEqual([info(leader).trouble, info(third).trouble], [undefined, undefined]);
   await cluster.close();
 });
 
