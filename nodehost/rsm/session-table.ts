@@ -17,8 +17,8 @@
  * opens it again at index 500. All series that the client has used are at most 500, so the new session refuses them as
  * stale, and nothing is applied twice.
  *
- * The exception is a `BatchingSession`, which also uses up a series for each batch that is rejected before the log. It
- * is protected only while it has skipped fewer series than the shard has logged entries of others.
+ * The exceptions are the series that a client has in flight (at most `resultsMax`), and those that it has given up
+ * before they reached the log. A client uses the series of a rejected proposal again.
  *
  * After a crash, an on-disk state machine does not reapply the entries that it already contains, so their results are
  * lost. For these state machines, only the set of applied series is replicated state. Results affect neither the hash

@@ -5,7 +5,7 @@
  * A batch is the 8 bytes of `MAGIC`, and then for each command: u32 length, command.
  * The data of its result is for each command: u8 value, u8 data length, data.
  */
-import type { ShardId } from "../types/ids.js";
+import type { Index, ShardId } from "../types/ids.js";
 import { ByteReader, ByteWriter } from "./bytes.js";
 
 /** The byte 5, which begins no single key-value command, and "KVBATCH". */
@@ -22,6 +22,8 @@ export const BATCHING_PROPOSER = Symbol.for("drumline.batchingProposer");
 export interface BatchedResult {
   readonly value: number;
   readonly data: Uint8Array;
+  /** The log index of the batch. */
+  readonly index: Index;
 }
 
 /** A command that may share a batch with others. */
@@ -71,13 +73,13 @@ export function encodeBatchedResults(results: readonly { value: number; data?: U
   return w.finish();
 }
 
-/** Throws MalformedError unless the bytes hold exactly `count` results. */
-export function decodeBatchedResults(bytes: Uint8Array, count: number): BatchedResult[] {
-  const r = new ByteReader(bytes);
+/** Decodes the answer to the batch at `index`. Throws MalformedError unless its data holds exactly `count` results. */
+export function decodeBatchedResults({ data, index }: Omit<BatchedResult, "value">, count: number): BatchedResult[] {
+  const r = new ByteReader(data);
   const results: BatchedResult[] = [];
   while (results.length < count) {
     const [value, length] = [r.u8(), r.u8()];
-    results.push({ value, data: length === 0 ? NO_DATA : r.bytes(length) });
+    results.push({ value, data: length === 0 ? NO_DATA : r.bytes(length), index });
   }
   r.end();
   return results;

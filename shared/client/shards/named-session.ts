@@ -5,11 +5,12 @@
  */
 import { OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
-import type { SessionCalls } from "./shard-session.js";
+import type { SessionCalls } from "./session-calls.js";
 import { hasShardEnded, type ShardTarget, type TargetFollower } from "./target-follower.js";
 
 /** Returns the requests of a session on whichever shard the target leads to. */
 export function createNamedSessionCalls(
+  env: SessionCalls["env"],
   follower: TargetFollower,
   target: ShardTarget,
   callsOf: (shardId: ShardId) => SessionCalls,
@@ -22,6 +23,8 @@ export function createNamedSessionCalls(
     throw hasShardEnded(error) ? gone(shardId) : error;
   };
   return {
+    env,
+    firstAddress: () => opened?.firstAddress(),
     open: (options, again) =>
       follower.call(target, options, (shardId, limit) => {
         opened = callsOf(shardId);

@@ -41,10 +41,10 @@ import { MonitoredHostConnection } from "../hosts/monitored-connection.js";
 import type { RepeatableCall } from "../hosts/open-calls.js";
 import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import { WatchQueue } from "../hosts/watch-queue.js";
-import { type BatchingCalls, BatchingSession } from "./batching-session.js";
 import { createNamedSessionCalls } from "./named-session.js";
 import { type KeyLocator, ObjectAttempt } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
+import { PipelinedSession } from "./pipelined-session.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
 import { SHARD_READ_OPTIONS, SHARD_WATCH_OPTIONS, type ShardReadOptions } from "./read-options.js";
 import { RetryScheduler } from "./retry-scheduler.js";
@@ -55,9 +55,10 @@ import {
   deploymentChangedError,
   RetryingCall,
 } from "./retrying-call.js";
+import { mayRetryInSession, type OpenedSession, type SessionCalls } from "./session-calls.js";
 import { OpenedKeyspaces, type OpenedKeyspacesOptions, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
-import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
+import { ShardSession } from "./shard-session.js";
 import { type EstablishedWatch, watchShard } from "./shard-watch.js";
 import { type ShardTarget, TargetFollower } from "./target-follower.js";
 
@@ -67,7 +68,7 @@ import { type ShardTarget, TargetFollower } from "./target-follower.js";
  */
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
-type OpenedSession = SessionState & { readonly appliesBatches: boolean };
+type WriteKind = "keyspace" | "smallKv" | "largeKv";
 type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
 type Write<Answer> = (
   host: HostClient,
@@ -127,23 +128,22 @@ export class ShardClient {
   #knownAt = -1;
   #isClosed = false;
   #keyspaces: OpenedKeyspaces | undefined;
-  /** Large writes have a session of their own, so that small writes do not wait behind an upload. */
-  readonly #batchingSessions = {
-    small: new Map<ShardId, BatchingSession>(),
-    large: new Map<ShardId, BatchingSession>(),
+  /** By shard. The large writes of `KvClient` are apart, so that its small writes do not wait behind an upload. */
+  readonly #sessions: Readonly<Record<WriteKind, Map<ShardId, PipelinedSession>>> = {
+    keyspace: new Map(),
+    smallKv: new Map(),
+    largeKv: new Map(),
   };
   /** Carries the writes of all `KvClient`s on this client. @internal */
   readonly [BATCHING_PROPOSER]: BatchingProposer = {
     replaces: ORIGINAL_PROPOSE,
     propose: (shard, command, options) => {
-      const isOver = this.#isClosed || options?.signal?.aborted === true || !((options?.timeoutMs ?? 1) > 0);
-      if (isOver) return this.propose(shard, command.bytes, options);
+      const kind = command.bytes.length > STREAMED_BYTES_MAX ? "largeKv" : "smallKv";
       if (typeof shard !== "string")
-        return this.#refusalOf(shard) ?? this.#batchingSessionOf(shard, command.bytes).propose(command, options);
-      return this.follower.call(this.#targetOf(shard), options, async (shardId, limit) => {
-        if (this.#isClosed || limit?.signal?.aborted === true) return await this.propose(shard, command.bytes, limit);
-        return await this.#batchingSessionOf(shardId, command.bytes).propose(command, limit);
-      });
+        return this.#refusalOf(shard) ?? this.#sessionOf(shard, kind).propose(command, options);
+      return this.follower.call(this.#targetOf(shard), options, (shardId, limit) =>
+        this.#sessionOf(shardId, kind).propose(command, limit),
+      );
     },
   };
 
@@ -338,7 +338,8 @@ export class ShardClient {
   async withSession(shard: ShardId | string, options?: ClientCallOptions): Promise<ShardSession> {
     const callsOf = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
     if (typeof shard !== "string") return await (this.#refusalOf(shard) ?? ShardSession.open(callsOf(shard), options));
-    return await ShardSession.open(createNamedSessionCalls(this.follower, this.#targetOf(shard), callsOf), options);
+    const calls = createNamedSessionCalls(this.#hosts.env, this.follower, this.#targetOf(shard), callsOf);
+    return await ShardSession.open(calls, options);
   }
 
   /**
@@ -353,13 +354,13 @@ export class ShardClient {
     if (!isRegistry(registry)) {
       throw new OpError("DL_ERR_INVALID_OPERATION", "only a ShardClient on a ShardRegistry can find a keyspace");
     }
-    const sessionCalls = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
     const client: OpenedKeyspacesOptions["client"] = {
+      propose: (shardId, bytes, limit) => this.#sessionOf(shardId, "keyspace").propose({ bytes, weight: 1 }, limit),
       read: (shardId, query, limit) => this.#read(shardId, query, limit),
       watch: (shardId, query, limit) => this.#watch(shardId, query, limit, "name"),
     };
     const { follower } = this;
-    this.#keyspaces ??= new OpenedKeyspaces({ client, registry, env: this.#hosts.env, follower, sessionCalls });
+    this.#keyspaces ??= new OpenedKeyspaces({ client, registry, follower });
     return await this.#keyspaces.open(name, options);
   }
 
@@ -428,30 +429,42 @@ export class ShardClient {
     return Promise.reject(new OpError("DL_ERR_DEPLOYMENT_MISMATCH", `${what}: ${advice}`, { outcome: "rejected" }));
   }
 
-  /** A session belongs to the deployment in which it was opened. */
-  #sessionSender(shardId: ShardId): <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>) => Promise<T> {
+  #sessionCalls(shardId: ShardId, forBatches = false): SessionCalls {
     const epoch = this.#epoch;
-    return (limit, attempt) =>
+    // A session belongs to the deployment in which it was opened.
+    const send = <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> =>
       epoch === this.#epoch ? this.#try(shardId, limit, attempt) : Promise.reject(deploymentChangedError());
-  }
-
-  #sessionCalls(shardId: ShardId): SessionCalls {
-    const send = this.#sessionSender(shardId);
+    const firstHost = (): HostClient | undefined =>
+      this.#knownHostsOf(shardId, "leader").find(({ connection }) => !connection.liveness.isSilent());
+    const onAnswer = ({ leader }: ProposeAnswer): void => this.#learnLeader(shardId, leader);
     return {
+      env: this.#hosts.env,
       open: (limit, again) =>
-        send(limit, {
-          call: (host, ms, { parent }) => host.openSession(shardId, attemptOptions(ms, limit, parent)),
+        send<OpenedSession>(limit, {
+          call: async (host, timeoutMs, { parent }) => {
+            const options = attemptOptions(timeoutMs, limit, parent);
+            if (!forBatches) return await host.openSession(shardId, options);
+            const limits = createAttemptTimeLimits(timeoutMs, options);
+            const opened = await host.link.call(
+              NODE_HOST_SERVICE.openSession,
+              { shardId, timeoutMs, forBatches },
+              limits,
+            );
+            // A host that knows that the shard applies no batches opens no session for them.
+            return opened.clientId ? opened : await host.openSession(shardId, options);
+          },
           again,
         }),
       propose: ({ session, command, onAttempt, stallMs }, limit, again) =>
         send(limit, {
-          call: (host, ms, { parent }) => {
-            onAttempt?.(host.address);
-            return host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) });
+          call: (host, timeoutMs, { parent }) => {
+            onAttempt(host.address);
+            const options = Object.assign(attemptOptions(timeoutMs, limit, parent), { session });
+            return host.sendProposal(shardId, command, options);
           },
-          onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+          onAnswer,
           // The client cannot see whether a separate gRPC call advances in its host's queue, so a large proposal stays
-          // until its host is silent. Repeating it would add its bytes to a log that may already be the bottleneck.
+          // until its host is silent or ends it. Repeating it would add its bytes to a log that may be the bottleneck.
           limitMs: command.length > STREAMED_BYTES_MAX ? Number.POSITIVE_INFINITY : HOST_SILENCE_TIMEOUT_MS,
           stallMs,
           again,
@@ -461,54 +474,27 @@ export class ShardClient {
           call: (host, ms, { parent }) => host.closeSession(session, attemptOptions(ms, limit, parent)),
           again,
         }),
-    };
-  }
-
-  #batchingSessionOf(shardId: ShardId, command: Uint8Array): BatchingSession {
-    const sessions = command.length > STREAMED_BYTES_MAX ? this.#batchingSessions.large : this.#batchingSessions.small;
-    let session = sessions.get(shardId);
-    if (session === undefined) {
-      session = new BatchingSession(shardId, this.#batchingCalls(shardId), this.#hosts.env);
-      sessions.set(shardId, session);
-    }
-    return session;
-  }
-
-  #batchingCalls(shardId: ShardId): BatchingCalls {
-    const send = this.#sessionSender(shardId);
-    const { propose, close } = this.#sessionCalls(shardId);
-    const firstHost = (): HostClient | undefined =>
-      this.#knownHostsOf(shardId, "leader").find(({ connection }) => !connection.liveness.isSilent());
-    return {
-      open: async (limit, again) => {
-        const { clientId, seriesId, respondedTo, appliesBatches } = await send<OpenedSession>(limit, {
-          call: ({ link }, timeoutMs, { parent }) => {
-            const limits = createAttemptTimeLimits(timeoutMs, attemptOptions(timeoutMs, limit, parent));
-            return link.call(NODE_HOST_SERVICE.openSession, { shardId, timeoutMs, forBatches: true }, limits);
-          },
-          again,
-        });
-        const session = { shardId, clientId, seriesId, respondedTo };
-        if (appliesBatches) return session;
-        // A host without a replica opens a session anyway. If it cannot be closed, it stays until it is evicted.
-        if (clientId) close(session, { timeoutMs: CLOSE_SESSIONS_MS }, mayRetryInSession).catch(() => {});
-        return undefined;
-      },
-      propose,
-      proposeWithoutSession: (command, limit) =>
-        this.#rejectionOf(shardId, limit) ?? this.#send(shardId, command, limit, sendProposal),
       firstAddress: () => firstHost()?.address,
       onShed: (count) => this.#isClosed || firstHost()?.link.noteShed(shardId, count),
     };
   }
 
+  #sessionOf(shardId: ShardId, kind: WriteKind): PipelinedSession {
+    let session = this.#sessions[kind].get(shardId);
+    if (session === undefined) {
+      const isKv = kind !== "keyspace";
+      session = new PipelinedSession(shardId, this.#sessionCalls(shardId, isKv), isKv);
+      this.#sessions[kind].set(shardId, session);
+    }
+    return session;
+  }
+
   /** Rejects with `error` all proposals that wait for a session. Returns the sessions that are still open. */
   #dropSessions(error: OpError): SessionState[] {
-    const { small, large } = this.#batchingSessions;
-    const batching = [...small.values(), ...large.values()].flatMap((session) => session.close(error));
-    small.clear();
-    large.clear();
-    return [...batching, ...(this.#keyspaces?.closePools(error) ?? [])];
+    const all = Object.values(this.#sessions);
+    const open = all.flatMap((sessions) => [...sessions.values()]).flatMap((session) => session.close(error));
+    for (const sessions of all) sessions.clear();
+    return open;
   }
 
   /**
@@ -583,9 +569,7 @@ export class ShardClient {
   /** Ends the pauses of the shard's calls, which then fail. The shard's sessions have gone with it. */
   #onDeleted(shardId: ShardId): void {
     this.#hosts.retries.onNewLeader(shardId);
-    this.#batchingSessions.small.delete(shardId);
-    this.#batchingSessions.large.delete(shardId);
-    this.#keyspaces?.forgetPool(shardId);
+    for (const sessions of Object.values(this.#sessions)) sessions.delete(shardId);
   }
 
   /**

@@ -1,29 +1,24 @@
 /**
- * Implements the keyspaces of a ShardClient. This module sends each call to the shard that has the call's key, and
- * keeps the session pools of those shards. Each key hashes to a slot, and each shard has a range of slots.
+ * Implements the keyspaces of a ShardClient. This module sends each call to the shard that has the call's key.
+ * Each key hashes to a slot, and each shard has a range of slots.
  *
  * Invariant: the shard of a key is looked up for every call, because a restore gives the slots to new shards while the
  * old ones may still answer.
  */
 
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
-import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { formatForMessage } from "../../input/arguments.js";
 import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
 import { LIMITS } from "../../limits.js";
 import type { ShardId } from "../../types/ids.js";
-import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
-import { DEFAULT_TIMEOUT_MS } from "../hosts/timing.js";
 import type { ShardReadOptions } from "./read-options.js";
 import { SHARD_READ_OPTIONS, SHARD_WATCH_OPTIONS } from "./read-options.js";
-import { SessionPool } from "./session-pool.js";
 import type { ShardRegistry } from "./shard-registry.js";
-import type { SessionCalls } from "./shard-session.js";
 import { SlotMap } from "./slot-map.js";
 import type { ShardTarget, TargetFollower } from "./target-follower.js";
 
@@ -77,21 +72,20 @@ type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
 /** What `OpenedKeyspaces` needs from its ShardClient. */
 export interface OpenedKeyspacesOptions {
   readonly client: {
+    /** Proposes in a session. */
+    propose(shardId: ShardId, command: Uint8Array, options: ClientCallOptions | undefined): Promise<ProposeAnswer>;
     read(shardId: ShardId, query: Uint8Array, options?: ShardReadOptions): Promise<Uint8Array | undefined>;
     watch(shardId: ShardId, query: Uint8Array, options: WatchOptions): Watch;
   };
   readonly registry: Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
-  readonly env: Pick<ClientEnv, "now" | "timers">;
   readonly follower: TargetFollower;
-  sessionCalls(shardId: ShardId): SessionCalls;
 }
 
-/** All keyspaces that one client has opened. They share one map of slots, and one session pool per shard. */
+/** All keyspaces that one client has opened. They share one map of slots. */
 export class OpenedKeyspaces {
   readonly parts: OpenedKeyspacesOptions;
   readonly slots: SlotMap;
   readonly #opened = new Map<string, RoutedKeyspace>();
-  readonly #pools = new Map<ShardId, SessionPool>();
 
   constructor(parts: OpenedKeyspacesOptions) {
     this.parts = parts;
@@ -104,27 +98,6 @@ export class OpenedKeyspaces {
     const keyspace = this.#opened.get(name) ?? new RoutedKeyspace(name, this);
     this.#opened.set(name, keyspace);
     return keyspace;
-  }
-
-  /** Forgets the sessions of a deleted shard. */
-  forgetPool(shardId: ShardId): void {
-    this.#pools.delete(shardId);
-  }
-
-  poolOf(shardId: ShardId): SessionPool {
-    let pool = this.#pools.get(shardId);
-    if (pool === undefined) {
-      pool = new SessionPool(shardId, this.parts.sessionCalls(shardId), this.parts.env);
-      this.#pools.set(shardId, pool);
-    }
-    return pool;
-  }
-
-  /** Rejects with `error` all proposals that are waiting for a session. Returns the sessions that are still open. */
-  closePools(error: OpError): SessionState[] {
-    const sessions = [...this.#pools.values()].flatMap((pool) => pool.close(error));
-    this.#pools.clear();
-    return sessions;
   }
 
   /** Stops following the registry. */
@@ -162,9 +135,8 @@ class RoutedKeyspace implements ShardKeyspace {
     try {
       CALL_OPTIONS.check("propose", options);
       const command = copyInputBytes(given, "command");
-      return this.#owner.parts.follower.call(this.#targetOf(key), options, (shardId, limit) =>
-        this.#owner.poolOf(shardId).propose(command, limit?.timeoutMs ?? DEFAULT_TIMEOUT_MS, limit?.signal),
-      );
+      const { client, follower } = this.#owner.parts;
+      return follower.call(this.#targetOf(key), options, (shardId, limit) => client.propose(shardId, command, limit));
     } catch (error) {
       return Promise.reject(error);
     }

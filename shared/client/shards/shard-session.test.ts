@@ -5,12 +5,14 @@ import { type TestContext, test } from "node:test";
 import { Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../../nodehost/grpc/grpc-service.js";
 import { addFakeHost } from "../../../test/kit/fake-host.js";
+import { createRealEnv } from "../../env/real-env.js";
 import { type ErrorCode, OpError, type Outcome } from "../../errors.js";
 import type { SessionState } from "../../types/session.js";
 import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../wire/index.js";
 import type { ProposeAnswer } from "../hosts/host-client.js";
+import type { SessionCalls } from "./session-calls.js";
 import { ShardClient } from "./shard-client.js";
-import { type SessionCalls, ShardSession } from "./shard-session.js";
+import { ShardSession } from "./shard-session.js";
 
 const COMMAND = Buffer.from("append");
 const UNKNOWN = new OpError("DL_ERR_TIMEOUT");
@@ -23,6 +25,7 @@ function failsAs(code: ErrorCode, outcome: Outcome): (error: unknown) => boolean
 
 /** Answers proposals from a script. Each retry takes the next line. */
 class Script implements SessionCalls {
+  readonly env = createRealEnv();
   readonly attempts: string[] = [];
   readonly closed: number[] = [];
   opened = 0;
@@ -47,6 +50,10 @@ class Script implements SessionCalls {
       if (this.#lines.length === 0) throw line; // no time left
       await Promise.resolve();
     }
+  }
+
+  firstAddress(): string {
+    return "a";
   }
 
   async close(session: SessionState): Promise<void> {
@@ -96,14 +103,16 @@ test("a certain refusal does not use up a series", async () => {
   assert.deepEqual(script.attempts, ["1/10/9 append", "1/10/9 small"]);
 });
 
-test("a session that was evicted while idle is replaced, but not repeatedly", async () => {
+test("a session that was evicted while idle is replaced, as long as the proposal has time", async () => {
   const script = new Script("ok", LOST, "ok");
   const session = await ShardSession.open(script, undefined);
   await session.propose(COMMAND);
   await session.propose(COMMAND);
   assert.deepEqual(script.attempts, ["1/10/9 append", "1/11/10 append", "2/10/9 append"]);
-  const hopeless = await ShardSession.open(new Script(LOST, LOST), undefined);
-  await assert.rejects(hopeless.propose(COMMAND), failsAs("DL_ERR_SESSION_NOT_FOUND", "rejected"));
+  const hopeless = new Script();
+  hopeless.propose = () => Promise.reject(LOST);
+  const proposal = (await ShardSession.open(hopeless, undefined)).propose(COMMAND, { timeoutMs: 1 });
+  await assert.rejects(proposal, failsAs("DL_ERR_SESSION_NOT_FOUND", "rejected"));
 });
 
 test("proposals run one after the other; close runs last, and succeeds if the session is gone", async () => {

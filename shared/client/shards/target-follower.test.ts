@@ -9,8 +9,9 @@ import type { ShardId } from "../../types/ids.js";
 import type { Presence } from "../../types/registry.js";
 import { createNamedSessionCalls } from "./named-session.js";
 import { ObjectAttempt } from "./object-attempt.js";
+import type { SessionCalls } from "./session-calls.js";
 import { ShardDirectory } from "./shard-directory.js";
-import { type SessionCalls, ShardSession } from "./shard-session.js";
+import { ShardSession } from "./shard-session.js";
 import { TargetFollower } from "./target-follower.js";
 
 const LIMIT = { timeoutMs: 5_000 };
@@ -85,8 +86,11 @@ test("a write with an unknown outcome is not repeated on the replacement", async
 
 test("a session does not retry a proposal on the replacement, and opens anew for the next one", async () => {
   const { world, follower, acme, replace } = open();
+  const env = world.hostEnv(silentLogger).env;
   const sent: string[] = [];
   const callsOf = (shardId: ShardId): SessionCalls => ({
+    env,
+    firstAddress: () => "a",
     open: async () => ({ shardId, clientId: "7", seriesId: 1, respondedTo: 0 }),
     propose: async ({ command }, _, again) => {
       sent.push(`${Buffer.from(command)} on ${shardId}`);
@@ -97,11 +101,11 @@ test("a session does not retry a proposal on the replacement, and opens anew for
     },
     close: async () => {},
   });
-  const session = await world.until(ShardSession.open(createNamedSessionCalls(follower, acme, callsOf), LIMIT));
+  const session = await world.until(ShardSession.open(createNamedSessionCalls(env, follower, acme, callsOf), LIMIT));
   await assert.rejects(session.propose("pay"), { outcome: "unknown" });
   replace();
   await assert.rejects(session.retry(), { code: "DL_ERR_SESSION_NOT_FOUND", outcome: "unknown" });
-  await session.propose("next");
+  await world.until(session.propose("next"));
   assert.deepEqual(sent, ["pay on 1", "next on 2"]);
 });
 

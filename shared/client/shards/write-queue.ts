@@ -1,14 +1,14 @@
 /**
- * The writes of a `BatchingSession` that are not sent yet, in order. The queue sheds load by the same rules as the queue
+ * The writes of a `PipelinedSession` that are not sent yet, in order. The queue sheds load by the same rules as the queue
  * of a call stream (hosts/shard-call-queue.ts).
  */
-import type { BatchedCommand, BatchedResult } from "../../codec/command-batch.js";
+import type { BatchedCommand } from "../../codec/command-batch.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import type { ShardId, TimeMs } from "../../types/ids.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import { NEVER_TIMESTAMP_MS } from "../hosts/fate.js";
-import type { ClientCallOptions } from "../hosts/host-client.js";
+import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import type { Settler } from "../hosts/open-calls.js";
 import { type QueuedCall, ShardCallQueue } from "../hosts/shard-call-queue.js";
 import { DEFAULT_TIMEOUT_MS } from "../hosts/timing.js";
@@ -26,12 +26,12 @@ export class Write implements QueuedCall {
   readonly askedMs: TimeMs;
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
-  readonly result: Promise<BatchedResult>;
+  readonly result: Promise<ProposeAnswer>;
   ahead = 0;
   isSent = false;
   /** Called after the write's signal has ended it. */
   onAbort: (() => void) | undefined;
-  #settler: Settler<BatchedResult> | undefined;
+  #settler: Settler<ProposeAnswer> | undefined;
   readonly #abort: (() => void) | undefined;
 
   constructor(shardId: ShardId, command: BatchedCommand, options: ClientCallOptions | undefined, nowMs: TimeMs) {
@@ -64,7 +64,7 @@ export class Write implements QueuedCall {
     return this.#settler === undefined;
   }
 
-  resolve(result: BatchedResult): void {
+  resolve(result: ProposeAnswer): void {
     this.#end()?.resolve(result);
   }
 
@@ -72,10 +72,15 @@ export class Write implements QueuedCall {
     this.#end()?.reject(error);
   }
 
-  #end(): Settler<BatchedResult> | undefined {
+  /** Leaves it to the call that carries the write to end it when the signal aborts. */
+  ignoreSignal(): void {
+    if (this.#abort !== undefined) this.signal?.removeEventListener("abort", this.#abort);
+  }
+
+  #end(): Settler<ProposeAnswer> | undefined {
     const settler = this.#settler;
     this.#settler = undefined;
-    if (this.#abort !== undefined) this.signal?.removeEventListener("abort", this.#abort);
+    this.ignoreSignal();
     return settler;
   }
 }
@@ -138,13 +143,13 @@ export class WriteQueue {
   }
 
   /** Takes the next writes that fit into one batch, and at least one. Call `advance` first, and `onEnd` afterwards. */
-  takeBatch(): Write[] {
+  takeBatch(weightMax: number): Write[] {
     const batch: Write[] = [];
     let [weight, bytes] = [0, 0];
     for (let write = this.#writes.first; write !== undefined; write = this.#writes.first) {
       weight += write.weight;
       bytes += write.bytes;
-      if (batch.length > 0 && (weight > BATCH_WEIGHT_MAX || bytes > BATCH_BYTES_MAX)) break;
+      if (batch.length > 0 && (weight > weightMax || bytes > BATCH_BYTES_MAX)) break;
       this.#writes.shift();
       this.#progress.open += write.weight;
       batch.push(write);
@@ -153,10 +158,10 @@ export class WriteQueue {
     return batch;
   }
 
-  /** Records that a batch has ended. `isServed` is true if the shard has answered it with results. */
-  onEnd(batch: readonly Write[], isServed: boolean, nowMs: TimeMs): void {
+  /** Records that a batch has ended. `servedMs` is set if the shard has answered it with results. */
+  onEnd(batch: readonly Write[], servedMs: TimeMs | undefined): void {
     for (const { weight } of batch) this.#progress.open -= weight;
-    if (isServed) this.#progress.progressMs = nowMs;
+    if (servedMs !== undefined) this.#progress.progressMs = servedMs;
   }
 
   /** Removes all writes. */

@@ -1,46 +1,52 @@
-/** BatchingSession in virtual time, against the real session table and the real `kv` state machine. */
+/** PipelinedSession in virtual time, against the real session table and the real `kv` state machine. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
-import { kvCommandsOf } from "../../../nodehost/apps/kv/kv-commands.js";
+import { decodeKvNumber, encodeKvCommand, encodeKvText, KvStatus } from "../../../nodehost/apps/index.js";
 import { KvMachine } from "../../../nodehost/apps/kv/kv-machine.js";
 import { SessionTable } from "../../../nodehost/rsm/session-table.js";
 import { kvAppend, kvGet, kvText } from "../../../test/kit/kv-keyspace.js";
 import { VirtualWorld } from "../../../test/kit/virtual-world.js";
 import { seedsOf } from "../../../test/kit/volume.js";
+import { encodeCommandBatch } from "../../codec/command-batch.js";
 import { type Env, pause, silentLogger } from "../../env/env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../types/capacity.js";
-import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION, type SessionState } from "../../types/session.js";
+import { SERIES_ID_CLOSE_SESSION, SERIES_ID_OPEN_SESSION } from "../../types/session.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
-import { type BatchingCalls, BatchingSession } from "./batching-session.js";
-import type { SessionProposal } from "./shard-session.js";
+import { PipelinedSession, SESSIONS_MAX } from "./pipelined-session.js";
+import type { OpenedSession, SessionCalls, SessionProposal } from "./session-calls.js";
 
 const ROUND_TRIP_MS = 100;
+const EMPTY_BATCH = encodeCommandBatch([]);
 
-class Shard implements BatchingCalls {
+class Shard implements SessionCalls {
   readonly world: VirtualWorld;
   readonly env: Env;
-  readonly session: BatchingSession;
-  readonly table = new SessionTable({ resultsMayBeLost: true });
+  readonly session: PipelinedSession;
+  readonly table: SessionTable;
   readonly machine = new KvMachine();
   /** The probability of each kind of fault. */
   faultRate = 0;
-  appliesBatches = true;
+  appliesBatches: boolean;
   isHeapFull = false;
   leader = "a";
   /** A host that takes proposals and never answers. */
   frozen = "";
   index = 0;
   shed = 0;
-  withoutSession = 0;
+  /** The next attempt that no limit refuses times out. */
+  losesNext: "request" | "answer" | undefined;
+  /** Replaces the data of each result. */
+  paddingBytes = 0;
 
-  constructor(seed = 1) {
+  constructor(seed = 1, isOrdered = true, table = new SessionTable({ resultsMayBeLost: true })) {
+    this.table = table;
+    this.appliesBatches = isOrdered;
     this.world = new VirtualWorld(seed);
     this.env = this.world.hostEnv(silentLogger).env;
-    this.session = new BatchingSession(1, this, this.env);
+    this.session = new PipelinedSession(1, this, isOrdered);
   }
 
   /** The numbers that were appended, in order. */
@@ -72,20 +78,19 @@ class Shard implements BatchingCalls {
       this.table.begin({ clientId, seriesId: SERIES_ID_CLOSE_SESSION, respondedTo: 0 }, ++this.index);
   }
 
-  async open(): Promise<SessionState | undefined> {
+  async open(): Promise<OpenedSession> {
     await pause(this.env.timers, ROUND_TRIP_MS);
-    if (!this.appliesBatches) return undefined;
     const index = ++this.index;
     const clientId = index.toString(16).padStart(16, "0");
     this.table.begin({ clientId, seriesId: SERIES_ID_OPEN_SESSION, respondedTo: 0 }, index);
-    return { shardId: 1, clientId, seriesId: index + 1, respondedTo: index };
+    return { shardId: 1, clientId, seriesId: index + 1, respondedTo: index, appliesBatches: this.appliesBatches };
   }
 
-  async propose(...[proposal, limit, again]: Parameters<BatchingCalls["propose"]>): Promise<ProposeAnswer> {
+  async propose(...[proposal, limit, again]: Parameters<SessionCalls["propose"]>): Promise<ProposeAnswer> {
     const endMs = this.env.now() + (limit?.timeoutMs ?? 0);
     for (;;) {
       const isLost = this.leader === this.frozen;
-      proposal.onAttempt?.(this.leader);
+      proposal.onAttempt(this.leader);
       await pause(this.env.timers, isLost ? 5 * ROUND_TRIP_MS : ROUND_TRIP_MS);
       if (limit?.signal?.aborted === true) throw new OpError("DL_ERR_CANCELED");
       const answer = isLost ? new OpError("DL_ERR_TIMEOUT") : this.#attempt(proposal);
@@ -94,13 +99,7 @@ class Shard implements BatchingCalls {
     }
   }
 
-  async proposeWithoutSession(command: Uint8Array): Promise<ProposeAnswer> {
-    this.withoutSession += 1;
-    await pause(this.env.timers, ROUND_TRIP_MS);
-    if (this.#refuses(command)) throw new OpError("DL_ERR_HEAP_FULL");
-    assert.equal(kvCommandsOf(command).length, 1);
-    return this.#update(command);
-  }
+  async close(): Promise<void> {}
 
   firstAddress(): string {
     return this.leader;
@@ -111,16 +110,22 @@ class Shard implements BatchingCalls {
   }
 
   #attempt(proposal: SessionProposal): ProposeAnswer | OpError {
-    if (this.#refuses(proposal.command)) return new OpError("DL_ERR_HEAP_FULL");
+    const isRefused =
+      this.#refuses(proposal.command) || (this.#isFault() && proposal.command.length > EMPTY_BATCH.length);
+    if (isRefused) return new OpError("DL_ERR_HEAP_FULL");
+    const lost = this.losesNext;
+    this.losesNext = undefined;
     if (this.#isFault(0.2)) this.evict();
     if (this.#isFault()) return new OpError("DL_ERR_NOT_LEADER");
-    if (this.#isFault()) {
+    if (this.#isFault() || lost === "request") {
       // The entry arrives after the client has given up on this attempt.
-      this.env.timers.after(this.env.random.int(10 * ROUND_TRIP_MS), () => this.#apply(proposal));
+      this.env.timers.after(lost ? 10 * ROUND_TRIP_MS : this.env.random.int(10 * ROUND_TRIP_MS), () =>
+        this.#apply(proposal),
+      );
       return new OpError("DL_ERR_TIMEOUT");
     }
     const answer = this.#apply(proposal);
-    return this.#isFault() ? new OpError("DL_ERR_TIMEOUT") : answer;
+    return this.#isFault() || lost ? new OpError("DL_ERR_TIMEOUT") : answer;
   }
 
   #apply({ session, command }: SessionProposal): ProposeAnswer | OpError {
@@ -137,7 +142,8 @@ class Shard implements BatchingCalls {
 
   #update(cmd: Uint8Array): ProposeAnswer {
     const [result] = this.machine.update([{ index: this.index, cmd }]);
-    return { value: 0, data: new Uint8Array(0), ...result, index: this.index };
+    const padding = this.paddingBytes > 0 && { data: new Uint8Array(this.paddingBytes) };
+    return { value: 0, data: new Uint8Array(0), ...result, ...padding, index: this.index };
   }
 
   #refuses(command: Uint8Array): boolean {
@@ -151,10 +157,10 @@ class Shard implements BatchingCalls {
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 
-test("with faults and mixed timeouts, each write is applied as often as its outcome says, and gets its own result", async () => {
+async function checkOutcomes(isOrdered: boolean): Promise<void> {
   const outcomes = new Set<string>();
   for (const seed of seedsOf(8, 200)) {
-    const shard = new Shard(seed);
+    const shard = new Shard(seed, isOrdered);
     shard.faultRate = 0.1;
     const results = new Map<number, number | string>();
     const caller = async (first: number): Promise<void> => {
@@ -176,7 +182,13 @@ test("with faults and mixed timeouts, each write is applied as often as its outc
     }
   }
   assert.deepEqual([...outcomes].sort(), ["applied", "rejected", "unknown"]);
-});
+}
+
+for (const isOrdered of [true, false]) {
+  const write = `each ${isOrdered ? "ordered" : "unordered"} write`;
+  test(`with faults and mixed timeouts, ${write} is applied as often as its outcome says, and gets its own result`, () =>
+    checkOutcomes(isOrdered));
+}
 
 test("a burst of 20,000 writes takes one session and a few round trips, and keeps its order", async () => {
   const shard = new Shard();
@@ -209,26 +221,109 @@ test("later writes do not overtake those that wait on a frozen host, or whose se
   assert.deepEqual(results, numbers(1_500));
 });
 
-test("writes go without a session while the shard cannot apply batches, and in one soon after it can", async () => {
+test("a shard that applies no batches gets single writes in a session, in order", async () => {
   const shard = new Shard();
   shard.appliesBatches = false;
-  assert.deepEqual(await shard.stream(100), numbers(100));
-  assert.equal(shard.withoutSession, 100);
-  shard.appliesBatches = true;
-  await shard.stream(300);
-  const before = shard.withoutSession;
-  await shard.stream(100);
-  assert.equal(shard.withoutSession, before);
+  assert.deepEqual(await shard.stream(600), numbers(600));
+  assert.equal(shard.index - shard.table.size, 600);
 });
 
-test("a deletion succeeds on a full heap, although it shares a batch with a write that is refused", async () => {
+const DELETION = { bytes: encodeKvCommand({ op: "delete", key: encodeKvText("k") }), weight: 1 };
+
+test("a deletion succeeds on a full heap, although its batch is refused and its own answer is lost", async () => {
   const shard = new Shard();
   await shard.world.until(shard.append(0));
   shard.isHeapFull = true;
-  const bytes = encodeKvCommand({ op: "delete", key: encodeKvText("k") });
-  const both = Promise.all([shard.append(1), shard.session.propose({ bytes, weight: 1 }, undefined)]);
-  assert.equal((await shard.world.until(both))[0], "DL_ERR_HEAP_FULL rejected");
-  assert.deepEqual(shard.applied, []);
+  shard.losesNext = "answer";
+  const both = Promise.all([shard.append(1), shard.session.propose(DELETION, undefined)]);
+  const [refused, deleted] = await shard.world.until(both);
+  assert.deepEqual([refused, deleted.value, shard.applied], ["DL_ERR_HEAP_FULL rejected", KvStatus.Ok, []]);
+});
+
+for (const lost of ["request", "answer"] as const) {
+  test(`a batch whose ${lost} is lost and whose retry meets a limit gives each write its true outcome`, async () => {
+    const shard = new Shard();
+    await shard.world.until(shard.append(0));
+    shard.losesNext = lost;
+    const both = Promise.all([shard.append(1), shard.session.propose(DELETION, undefined)]);
+    await shard.world.run(1.5 * ROUND_TRIP_MS);
+    shard.isHeapFull = true;
+    const [appended, deleted] = await shard.world.until(both);
+    // A lost request arrives after all.
+    await shard.world.run(20 * ROUND_TRIP_MS);
+    const expected = lost === "answer" ? 1 : "DL_ERR_HEAP_FULL rejected";
+    assert.deepEqual([appended, deleted.value, shard.applied], [expected, KvStatus.Ok, []]);
+  });
+}
+
+test("the series of rejected writes are used again, so that they do not outrun the log", async () => {
+  const shard = new Shard(1, false);
+  shard.isHeapFull = true;
+  for (const _ of numbers(20)) {
+    const refused = numbers(20).map((number) => shard.append(number));
+    await shard.world.until(Promise.all([...refused, shard.session.propose(DELETION, undefined)]));
+  }
+  for (const { seriesId } of shard.session.close(new OpError("DL_ERR_CLOSED")))
+    assert.ok(seriesId <= shard.index + 21, `series ${seriesId} at index ${shard.index}`);
+});
+
+test("512 unordered writes are in flight together, in a few sessions that are replaced without an error", async () => {
+  const shard = new Shard(1, false);
+  const burst = async (): Promise<number> => {
+    const startMs = shard.env.now();
+    const results = await shard.world.until(Promise.all(numbers(512).map((number) => shard.append(number))));
+    assert.ok(results.every(Number.isInteger));
+    return shard.env.now() - startMs;
+  };
+  await shard.world.until(shard.append(0));
+  assert.equal(shard.table.size, 1);
+  for (const _ of numbers(2)) await burst();
+  assert.ok((await burst()) < 1.5 * ROUND_TRIP_MS);
+  shard.evict();
+  await burst();
+  assert.ok(shard.table.size <= SESSIONS_MAX);
+  assert.equal(shard.applied.length, 4 * 512 + 1);
+});
+
+test("answers of 64 KiB do not make the shard evict the session of another client", async () => {
+  const shard = new Shard(1, false, new SessionTable());
+  shard.paddingBytes = 64 * 1024;
+  const { clientId } = await shard.world.until(shard.open());
+  const command = { bytes: kvAppend("k", "x"), weight: 1 };
+  await shard.world.until(Promise.all(numbers(1_000).map(() => shard.session.propose(command, undefined))));
+  assert.ok([...shard.table.list()].some((session) => session.clientId === clientId));
+});
+
+for (const isOrdered of [true, false]) {
+  test(`${isOrdered ? "ordered" : "unordered"} writes continue beside one with a long timeout that is slow`, async () => {
+    const shard = new Shard(1, isOrdered);
+    await shard.stream(100);
+    const propose = shard.propose.bind(shard);
+    shard.propose = async (proposal, limit, again) => {
+      if (limit?.timeoutMs !== undefined && limit.timeoutMs <= 10_000) return await propose(proposal, limit, again);
+      proposal.onAttempt(shard.leader);
+      return await new Promise(() => {});
+    };
+    void shard.append(0, { timeoutMs: 3_600_000 });
+    await shard.world.run(ROUND_TRIP_MS);
+    const startMs = shard.env.now();
+    assert.ok((await shard.stream(2_000)).every(Number.isInteger));
+    assert.ok(shard.env.now() - startMs < 2 * 2_000 + 3 * ROUND_TRIP_MS, `${shard.env.now() - startMs} ms`);
+  });
+}
+
+test("an unordered write that waits for a session is rejected by its timeout, its signal, or the close", async () => {
+  const shard = new Shard(1, false);
+  const abort = new AbortController();
+  const limits = [{ timeoutMs: 30 }, { timeoutMs: 0 }, { signal: abort.signal }, { signal: AbortSignal.abort() }, {}];
+  const results = Promise.all(limits.map((limit, number) => shard.append(number, limit)));
+  abort.abort();
+  const ends = ["TIMEOUT", "TIMEOUT", "ABORTED", "ABORTED"].map((code) => `DL_ERR_${code} rejected`);
+  assert.deepEqual(await shard.world.until(results), [...ends, 0]);
+  const burst = Promise.all(numbers(100).map((number) => shard.append(number)));
+  assert.equal(shard.session.close(new OpError("DL_ERR_CLOSED")).length, 1);
+  const closed = (await shard.world.until(burst)).filter((end) => end === "DL_ERR_CLOSED rejected").length;
+  assert.ok(closed > 0 && closed + shard.applied.length === 101, `${closed}`);
 });
 
 test("each write of a batch ends by its own timeout or signal, and closing rejects the unsent ones", async () => {
@@ -276,7 +371,7 @@ async function rejectSecondBatch(shard: Shard, error: OpError): Promise<void> {
   let batches = 0;
   shard.propose = async (proposal, limit, again) => {
     if (++batches > 2) return await propose(proposal, limit, again);
-    proposal.onAttempt?.(shard.leader);
+    proposal.onAttempt(shard.leader);
     if (batches === 1) return await new Promise(() => {});
     again(error);
     throw error;
