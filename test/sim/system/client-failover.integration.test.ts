@@ -94,12 +94,12 @@ for (const fault of ["crash", "freeze"] as const) {
   });
 }
 
-for (const [when, idleMs, pauseMaxMs] of [
-  ["long after", 3_000, 3_000],
-  ["right after", 0, 7_000],
+for (const [when, idleMs] of [
+  ["long after", 3_000],
+  ["right after", 0],
 ] as const) {
   test(`${when} a slow flush, a write of KvClient leaves a leader that is cut off from its peers`, async () => {
-    const run = await LoadRun.open(1, { hosts: 3 });
+    const run = await openSettled(1);
     const { world, cluster, hostMachines } = run.system;
     const shardId = run.shardOf("propose");
     const kv = new KvClient((await openClient(run, 0)).client, shardId);
@@ -117,7 +117,7 @@ for (const [when, idleMs, pauseMaxMs] of [
     const slow = kv.append("length", "x");
     if (idleMs > 0) await world.until(slow).then(() => world.run(idleMs));
     assert.equal(await world.until(slow.then(cutAndWrite)), 3);
-    assert.ok(world.nowMs - startMs < pauseMaxMs, `${world.nowMs - startMs} ms`);
+    assert.ok(world.nowMs - startMs < 3_000, `${world.nowMs - startMs} ms`);
   });
 }
 
