@@ -65,10 +65,11 @@ export interface Servers {
   /** The module of the app `accounts`. */
   readonly code: string;
   readonly heapMiB?: number;
+  readonly downAfterMs?: number;
 }
 
 export async function startCluster(
-  { home, code, heapMiB }: Servers,
+  { home, code, heapMiB, downAfterMs = DOWN_AFTER_MS }: Servers,
   { directory, defer }: Place,
 ): Promise<LocalCluster> {
   const env = serverVariablesOf(home);
@@ -76,7 +77,7 @@ export async function startCluster(
   const module = join(directory, "accounts.mjs");
   const cluster = new LocalCluster({
     directory,
-    downAfterMs: DOWN_AFTER_MS,
+    downAfterMs,
     fixedHostPorts: true,
     program: join(home, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],

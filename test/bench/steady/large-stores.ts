@@ -12,7 +12,7 @@ import { createKeyspace } from "./drumline.js";
 import { LONG_TIMEOUT } from "./subject.js";
 
 export const VALUE_BYTES = 8_192;
-const TEXT_LENGTH = 7_800;
+export const TEXT_LENGTH = 7_800;
 const KV_SHARDS = 16;
 
 export interface LargeStore {
@@ -65,12 +65,23 @@ export async function openPairs({ control, hosts }: LocalCluster, defer: Defer):
   defer(() => registry.close());
   defer(() => client.close());
   const at = (number: number): KvClient => new KvClient(client, shardIds[number % KV_SHARDS] ?? assert.fail());
-  const raise: LargeStore["raise"] = (number, count) => at(number).put(`a${number}`, `${count}:${textOf(number)}`);
+  return storeOfTexts({
+    put: (number, text) => at(number).put(`a${number}`, text),
+    get: (number) => at(number).getText(`a${number}`),
+  });
+}
+
+/** A store whose writes replace the whole value. */
+export function storeOfTexts(texts: {
+  put(number: number, text: string): Promise<unknown>;
+  get(number: number): Promise<string | undefined>;
+}): LargeStore {
+  const raise: LargeStore["raise"] = (number, count) => texts.put(number, `${count}:${textOf(number)}`);
   return {
     create: (number) => raise(number, 0),
     raise,
     async read(number) {
-      const [count, text = ""] = (await at(number).getText(`a${number}`))?.split(":") ?? [];
+      const [count, text = ""] = (await texts.get(number))?.split(":") ?? [];
       return [Number(count), crc32(text)];
     },
   };
