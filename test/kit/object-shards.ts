@@ -48,7 +48,7 @@ export class ObjectShards {
   readonly away = new Set<number>();
   /** Sizes of the deliveries between shards. */
   readonly deliveries: number[] = [];
-  /** The feature level that the hosts support, at least 10. */
+  /** The feature level that the hosts support, at least 11. */
   level = FEATURE_LEVEL_MAX;
   /** Routes calls and messages. Raise `mapVersion` when it begins to answer differently. */
   shardOf = (key: string): number => Number(key[0]) || 1;

@@ -112,8 +112,8 @@ function provenanceOf(running: MethodRun, type: string, ...name: readonly string
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
-function changesOf({ method, draft, subject }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, method.ofState, subject.machine.level);
+function changesOf({ method, draft }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
+  return draft.changes(writer, method.ofState);
 }
 
 /**

@@ -14,7 +14,6 @@
 import { types } from "node:util";
 import { isPlain, type PlainObject, type PlainObjectOrArray, type ValueWriter } from "../../../shared/objects/value.js";
 import { isDate, isMap, isSet, keysOf } from "../../../shared/objects/value-kinds.js";
-import { PEER_FEATURE_LEVEL_MIN, shardSupports } from "../../../shared/types/features.js";
 import { Op, Run } from "../state/formats/state-changes.js";
 import { isLarge } from "../state/values/layered.js";
 import { Overlay } from "../state/values/overlay.js";
@@ -53,8 +52,6 @@ export class Draft implements DraftPartOwner {
   /** The error message for an attempt to change the draft. Undefined while the draft is writable. */
   #closed: string | undefined;
   #isRemoved = false;
-  /** True while `changes` may write the operations that name entries by key. */
-  #writesKeys = false;
 
   /** If `writable` is false, every change throws a TypeError that names the `reader`. */
   constructor(state: PlainObjectOrArray, writable: boolean, reader = "a query") {
@@ -76,13 +73,9 @@ export class Draft implements DraftPartOwner {
     this.#isRemoved = true;
   }
 
-  /**
-   * Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages, and
-   * `level` is the feature level of the shard that will apply the changes.
-   */
-  changes(writer: ValueWriter, what = "state", level: number = PEER_FEATURE_LEVEL_MIN): Uint8Array | undefined {
+  /** Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages. */
+  changes(writer: ValueWriter, what = "state"): Uint8Array | undefined {
     if (this.#unguarded !== undefined) for (const part of this.#unguarded) checkNotBypassed(part);
-    this.#writesKeys = shardSupports(level, "changesByKey");
     writer.begin(what, { exact: true, strict: true, draft: this });
     return this.#write(writer, this.#root) === "none" ? undefined : writer.take();
   }
@@ -187,7 +180,7 @@ export class Draft implements DraftPartOwner {
       writer.enter(part.content);
       const isExpressed = this.#writeEntries(writer, part, part.overlay);
       writer.leave();
-      if (!isExpressed || (!this.#writesKeys && writer.length > start)) return "whole";
+      if (!isExpressed) return "whole";
     }
     if (writer.length === start) return "none";
     writer.u8(Op.End);
@@ -202,7 +195,7 @@ export class Draft implements DraftPartOwner {
       return;
     }
     const entries = part.entries();
-    if (this.#writesKeys && isLarge(entries)) this.#writeEntries(writer, part, part.overlay ?? new Overlay(entries));
+    if (isLarge(entries)) this.#writeEntries(writer, part, part.overlay ?? new Overlay(entries));
     else if (copy !== undefined) this.#writeObject(writer, part, original, copy as PlainObject);
     else {
       const keys = entries.keys();

@@ -31,12 +31,12 @@ for (const [name, operate] of Object.entries(OPERATIONS)) {
   });
 }
 
-test("a shard below feature level 10 may get only the raise", () => {
+test("a shard below feature level 11 may get only the raise", () => {
   const [machine, entry] = [new ObjectMachine(1, new Map()), encodeOutcomesEntry(1, [])];
   machine.update([{ index: 1, cmd: encodeFeatureLevelEntry(9) }]);
   assert.throws(() => assertProposable(machine, entry), /before its feature level was raised/);
-  assertProposable(machine, encodeFeatureLevelEntry(10));
-  machine.update([{ index: 2, cmd: encodeFeatureLevelEntry(10) }]);
+  assertProposable(machine, encodeFeatureLevelEntry(11));
+  machine.update([{ index: 2, cmd: encodeFeatureLevelEntry(11) }]);
   assertProposable(machine, entry);
 });
 

@@ -12,7 +12,7 @@ import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardWriteAdmission, SMALL_WRITE_BYTES_MAX } from "../../../shared/types/capacity.js";
-import { FEATURE_LEVEL_MAX, REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ShardBudgetName } from "../../../shared/types/object-reports.js";
 import type { CallLimiter } from "../../../shared/types/shard-limits.js";
@@ -208,12 +208,12 @@ export async function raiseFeatureLevel(
 }
 
 /**
- * Asserts that a shard below feature level 10 gets no proposal except the raise. New shards and old data start below
+ * Asserts that a shard below the floor gets no proposal except the raise. New shards and old data start below
  * that level, where the state machine would skip most entries of this version as malformed.
  */
 export function assertProposable({ level }: BaseObjectMachine, entry: Uint8Array): void {
   assert(
-    level >= REQUIRED_FEATURE_LEVELS.commandsOf10 || readEntryKind(new ValueReader(entry)) === EntryKind.Level,
+    level >= PEER_FEATURE_LEVEL_MIN || readEntryKind(new ValueReader(entry)) === EntryKind.Level,
     "an object shard gets a proposal before its feature level was raised",
   );
 }

@@ -4,8 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as valueModule from "../../../../shared/objects/value.js";
-import { FEATURE_LEVEL_MAX } from "../../../../shared/types/features.js";
-import { oldBuild, PREVIOUS_LEVEL } from "../../../../test/compat/old-build.js";
+import { oldBuild } from "../../../../test/compat/old-build.js";
 import { Differential } from "../../../../test/kit/drafts/differential.js";
 import { Command } from "../../../../test/kit/drafts/program.js";
 import { fc } from "../../../../test/kit/fast-check.js";
@@ -34,11 +33,10 @@ const codecs = [CURRENT, PREVIOUS];
 function changesOf(
   state: valueModule.PlainObjectOrArray,
   command: (state: Record<string, unknown>) => void,
-  level: number,
 ): Uint8Array {
   const draft = new Draft(state, true);
   command(Object(draft.state));
-  return draft.changes(new ValueWriter(), "state", level) ?? Uint8Array.of(0);
+  return draft.changes(new ValueWriter()) ?? Uint8Array.of(0);
 }
 
 /** Returns true if the changes could be patched. */
@@ -76,16 +74,11 @@ test("random changes give identical bytes on both paths, with the encoders of bo
     };
     const state = randomTree();
     const codec = pick(codecs);
-    const level = codec === CURRENT ? FEATURE_LEVEL_MAX : PREVIOUS_LEVEL;
     let next = state;
     const commands = Array.from({ length: 1 + random.int(3) }, () => {
-      const changes = changesOf(
-        next,
-        (root) => {
-          for (let left = 1 + random.int(3); left > 0; left--) change(root);
-        },
-        level,
-      );
+      const changes = changesOf(next, (root) => {
+        for (let left = 1 + random.int(3); left > 0; left--) change(root);
+      });
       next = CURRENT.applyChanges(next, changes);
       return changes;
     });
@@ -113,7 +106,7 @@ test("holes, dictionaries, and keys in an order that no plain object has", () =>
 test("changes of the entries of a Map and a Set are patched", () => {
   const state = { map: new Map([["a", { n: 1 }]]), set: new Set([1]) };
   const change = ({ map, set }: Record<string, unknown>) => [Object(map).get("a").n++, Object(set).add(2).delete(1)];
-  assert.ok(compare(CURRENT, state, [changesOf(state, change, FEATURE_LEVEL_MAX)]));
+  assert.ok(compare(CURRENT, state, [changesOf(state, change)]));
 });
 
 test("arbitrary bytes are patched only if decoding accepts them too", async () => {

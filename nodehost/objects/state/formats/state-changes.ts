@@ -20,7 +20,7 @@
  *   8 enter   key, the changes of its value
  *
  * A value that has changed is written as a whole if these operations cannot express the change: a Date, a Uint8Array,
- * a Map or Set below level 11 or after `clear`, and one in which a changed entry has an object as its key.
+ * a Map or Set after `clear`, and one in which a changed entry has an object as its key.
  */
 import { MalformedError } from "../../../../shared/codec/bytes.js";
 import { isPlain, type PlainObject, type PlainObjectOrArray, ValueReader } from "../../../../shared/objects/value.js";

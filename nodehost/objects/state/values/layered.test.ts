@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MalformedError } from "../../../../shared/codec/bytes.js";
 import { encodeValue, type PlainObjectOrArray, ValueWriter } from "../../../../shared/objects/value.js";
-import { FEATURE_LEVEL_MAX } from "../../../../shared/types/features.js";
 import { Draft } from "../../drafts/draft.js";
 import { applyChanges, Op } from "../formats/state-changes.js";
 
@@ -28,7 +27,7 @@ function change({ map, rooms, record }: State, i: number): void {
 function changesOf(state: PlainObjectOrArray, i: number): Uint8Array {
   const draft = new Draft(state, true);
   change(draft.state as State, i);
-  return draft.changes(new ValueWriter(), "state", FEATURE_LEVEL_MAX) ?? assert.fail("no changes");
+  return draft.changes(new ValueWriter()) ?? assert.fail("no changes");
 }
 
 test("commands and replicas do not list the entries, and the changes are small", (t) => {
