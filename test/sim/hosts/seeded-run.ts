@@ -9,6 +9,7 @@ import { Clients, KEYS } from "./clients.js";
 import { type DiskKv, diskKvApp } from "./disk-kv.js";
 import { FAULTS, type Fault, Nemesis, UNHEALTHY_HOST } from "./nemesis.js";
 import { KV, SHARD, SimCluster } from "./sim-cluster.js";
+import { SlowRestores } from "./slow-restores.js";
 import { STORAGE_FAULTS, type StorageFault } from "./storage-faults.js";
 import { drawShape, MARK, WitnessWatch } from "./witness.js";
 
@@ -56,6 +57,9 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
   const shape = drawShape(seed);
   const machines: DiskKv[] = [];
   const late: { nemesis: Nemesis | undefined } = { nemesis: undefined };
+  const restores = new SlowRestores({ seed, lastFixedSeed: 0, electionMs: 200 }, (text) =>
+    late.nemesis?.problems.push(text),
+  );
   const cluster: SimCluster = new SimCluster({
     seed,
     hosts: shape.hosts,
@@ -69,7 +73,10 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
       return {
         apps: [machine.app],
         onFatal: (error) => late.nemesis?.hostFailed(machine, error),
-        listeners: { replicaFaulted: ({ fault }) => late.nemesis?.replicaFaulted(machine, fault) },
+        listeners: {
+          ...restores.listenersOf(machine),
+          replicaFaulted: ({ fault }) => late.nemesis?.replicaFaulted(machine, fault),
+        },
       };
     },
   });
@@ -97,6 +104,7 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
   nemesis.start(seed);
   await world.run(options.forMs ?? 6_000);
   clients.stop();
+  restores.isOn = false;
   await nemesis.stop();
   const problems = [...(await finish(cluster, clients, watch)), ...nemesis.problems, ...clients.sessions.problems];
   problems.push(...clients.watchers.problems);

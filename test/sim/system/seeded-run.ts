@@ -8,6 +8,7 @@ import { type HostListeners, isOpError } from "../../../nodehost/index.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { reportsAssertion } from "../../kit/assertions.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
+import { SlowRestores } from "../hosts/slow-restores.js";
 import { AdminRequests } from "./admin-requests.js";
 import {
   canBeRelieved,
@@ -26,7 +27,7 @@ import { deadlineMs, isPromised, whyNotBegun, whyUnderReplicated } from "./lasti
 import { drawLasting, type Lasting, LastingFaults } from "./lasting-faults.js";
 import { Ledger } from "./ledger.js";
 import { Nemesis } from "./nemesis.js";
-import { drawOptions, drawWitnesses, type Fault, type SystemOptions } from "./options.js";
+import { drawOptions, drawWitnesses, type Fault, LAST_FIXED_SEED, type SystemOptions } from "./options.js";
 import { drawSizes } from "./sizes.js";
 import { SimSystem } from "./system.js";
 import { type SeenRequest, Tap } from "./tap.js";
@@ -78,6 +79,7 @@ export class SystemRun {
   readonly nemesis: Nemesis;
   readonly tap: Tap;
   readonly keyspace: SimKeyspace | undefined;
+  readonly #restores: SlowRestores;
   readonly #invariants: readonly Invariant[];
   readonly #log: string[] = [];
   #problem = "";
@@ -107,6 +109,8 @@ export class SystemRun {
       },
       note: (text) => this.note(text),
     });
+    const restores = { seed: options.seed, lastFixedSeed: LAST_FIXED_SEED, electionMs: 6 * options.rttMs };
+    this.#restores = new SlowRestores(restores, (text) => this.fail(text));
     this.system = new SimSystem(options, {
       tap: (process) => this.tap.of(process),
       hostListeners: (machine) => this.#hostListeners(machine),
@@ -191,6 +195,8 @@ export class SystemRun {
 
   #hostListeners(machine: SimMachine): HostListeners {
     return {
+      // Hosts with declared sizes only pretend that their disks are full, which the check cannot see.
+      ...(this.options.sizes === undefined && this.#restores.listenersOf(machine)),
       membershipChanged: ({ shardId }) => {
         const seen = this.ledger.applied(this.system.hostIdOf(machine.number), shardId);
         if (seen === undefined) return;
@@ -296,6 +302,7 @@ export class SystemRun {
     const until = events() + this.options.events * (this.options.sizes === undefined ? 1 : 1.5);
     while (events() < until && this.#problem === "")
       await world.runEvents(world.fired + Math.min(until - events(), 256));
+    this.#restores.isOn = false;
     this.#stopIfBroken();
   }
 
