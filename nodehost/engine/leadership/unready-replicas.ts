@@ -153,8 +153,8 @@ export class UnreadyReplicas {
    * On a starting host, followers wait with their queries until it has started. They get no calls yet, and there may
    * be thousands of them.
    */
-  #isUnready({ working, isCatchingUp, rsm, raft }: Replica): boolean {
-    return working && (rsm.isUnchecked === true || (this.#isOpening ? raft.role === "leader" : isCatchingUp));
+  #isUnready({ working, isCatchingUp, hasDoubtfulData, raft }: Replica): boolean {
+    return working && (hasDoubtfulData || (this.#isOpening ? raft.role === "leader" : isCatchingUp));
   }
 
   /** Decides what the replica leaves to other voters. Returns false if it is ready, and no longer tracked. */

@@ -259,6 +259,14 @@ export class Replica
     return this.hold || this.#deps.leaderless.why(this) || this.#deps.capacity.whyLogGrows(this);
   }
 
+  /**
+   * True while the data is unchecked after a crash. If the check finds damage, that lasts until it is decided whether
+   * the replica `yields`.
+   */
+  get hasDoubtfulData(): boolean {
+    return this.rsm.isUnchecked === true || this.rsm.damage?.verdict === "undecided";
+  }
+
   /** Completes "the replica is …" if it should not lead or answer remote reads yet. Otherwise empty. */
   get whyUnready(): string {
     return unreadyText({ catchingUp: this.isCatchingUp, unchecked: this.rsm.isUnchecked });
@@ -388,7 +396,7 @@ export class Replica
   /** True for an unchecked follower that may not know yet whether another voter is checked. It catches up by asking. */
   #awaitsFirstAnswer(): boolean {
     const { raft } = this;
-    return this.isCatchingUp && this.rsm.isUnchecked === true && raft.role === "follower" && raft.leaderId !== 0;
+    return this.isCatchingUp && this.hasDoubtfulData && raft.role === "follower" && raft.leaderId !== 0;
   }
 
   #unreadyError(): OpError {

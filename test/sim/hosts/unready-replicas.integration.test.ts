@@ -204,3 +204,19 @@ test("an unchecked replica answers remote reads only while no checked voter is a
   assert.equal(host.whyNotReady(), "");
   await cluster.close();
 });
+
+test("an unchecked replica that turns out to be damaged answers no remote read in between", async () => {
+  const { cluster, world, leader, follower, unchecked, info, restart, read } = await started(1, { onDisk: true });
+  await cluster.put(leader, "a", "1");
+  cluster.crash(follower);
+  const machine = cluster.machine(follower);
+  machine.app = machine.appFaults.wrap(cluster.appOf(follower));
+  unchecked.add(follower);
+  await restart(follower);
+  await world.run(2_000);
+  machine.appFaults.damage(SHARD);
+  assert.throws(() => cluster.host(follower).staleRead(SHARD, new Uint8Array(1)), { message: /damaged/ });
+  for (; info(follower).trouble === undefined; await world.run(50))
+    assert.equal((await read(follower)).code, "DL_ERR_SHARD_NOT_READY");
+  await cluster.close();
+});
