@@ -66,7 +66,7 @@ class Shell {
       this.foreground = this.#start(line);
       await untilPrinted(this.foreground, /^Open http/);
     } else {
-      const command = this.#start(line.replace("git+file://$PWD/../drumline", this.#tarball));
+      const command = this.#start(line.replace("npm pack ../drumline", `cp "${this.#tarball}" .`));
       assert.equal(await command.exited, 0, `${line}\n${command.output}`);
       assert.equal(command.output.trim(), printedBy(line) ?? command.output.trim(), line);
       if (line === "node --test") assert.match(command.output, /^\S+ pass [1-9]/m);
