@@ -106,7 +106,7 @@ services:
 
   prometheus:
     profiles: ["monitoring"]
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.17.0
     ports: ["127.0.0.1:9090:9090"]
     volumes: ["../monitoring:/etc/prometheus:ro", "prometheus:/prometheus"]
 

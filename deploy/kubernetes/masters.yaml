@@ -46,10 +46,10 @@ metadata:
 spec:
   replicas: 3
   serviceName: drumline-master
-  # Pods start together, because they need each other for a quorum. Updates still replace one pod at a time.
+  # Pods start together, because they need each other for a quorum.
   podManagementPolicy: Parallel
-  # Gives the hosts time to report to a new leading master before the next master stops.
-  minReadySeconds: 10
+  # A rolling update of parallel pods may stop one while another is down. docs/operate/upgrading.md has a safe loop.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-master }
   template:

@@ -58,10 +58,10 @@ spec:
   # Each host needs a node of its own.
   replicas: 4
   serviceName: drumline-nodehost
-  # Pods start together, because they need each other for a quorum. Updates still replace one pod at a time.
+  # Pods start together, because they need each other for a quorum.
   podManagementPolicy: Parallel
-  # Gives the masters time to move leaders back to a restarted host before the next host stops.
-  minReadySeconds: 15
+  # A rolling update of parallel pods may stop one while another is down. docs/operate/upgrading.md has a safe loop.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-nodehost }
   template:

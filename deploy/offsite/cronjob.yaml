@@ -42,7 +42,7 @@ spec:
                 - { name: tls, mountPath: /etc/drumline-tls, readOnly: true }
           containers:
             - name: copy
-              image: rclone/rclone:1.73
+              image: rclone/rclone:1.76
               command: ["sh", "-ec"]
               args:
                 - |

@@ -147,7 +147,7 @@ interface Rollout {
   readonly pods: readonly Pod[];
   readonly hosts: number;
   readonly perSecond: number;
-  /** Runs when a pod is ready, where Kubernetes waits for `minReadySeconds`. */
+  /** Runs when a pod is ready, where the recipe for Kubernetes sleeps. */
   readonly settle?: () => Promise<void>;
 }
 
