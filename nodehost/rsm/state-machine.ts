@@ -346,7 +346,7 @@ export interface LeaderContext {
    * Yields the answer of a query now, and again whenever it changes, like `NodeHost.watch`. It lets an idle shard
    * quiesce. Once this context's `signal` has aborted, the loop throws DL_ERR_NOT_LEADER.
    */
-  readonly watch?: (query: unknown, options?: LeaderCallOptions) => AsyncIterable<WatchedValue<unknown>>;
+  readonly watch: (query: unknown, options?: LeaderCallOptions) => AsyncIterable<WatchedValue<unknown>>;
   /** The host's logger, with the app, the shard and the term. */
   readonly logger: Logger;
 }
