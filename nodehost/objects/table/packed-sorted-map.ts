@@ -13,7 +13,7 @@
  */
 import { assert, defined } from "../../../shared/assert.js";
 import type { Block, BlockPool } from "../../../shared/env/block-pool.js";
-import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
+import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import {
   allEntriesOf,
   compareName,
@@ -278,6 +278,7 @@ export class PagesView implements Iterable<Page> {
   /** The keys from here on are not read yet. Undefined once the view is closed. */
   #from: string | undefined = "";
   #wasRead = false;
+  #writer: PageWriter | undefined;
 
   constructor(map: PackedSortedMap, saved: PackedSortedMap, onClose: () => void) {
     this.#map = map;
@@ -304,7 +305,7 @@ export class PagesView implements Iterable<Page> {
       const to = changed.length > MERGED_ENTRIES_MAX ? changed.pop() : pageEnd;
       const isUnchanged = changed.length === 0 && from === bound;
       if (isUnchanged) slab.set(page.slab.subarray(page.start, page.start + page.length));
-      const read = isUnchanged ? { slab, start: 0, length: page.length } : this.#restore({ from, to }, changed);
+      const read = isUnchanged ? { slab, start: 0, length: page.length } : this.#restore(page, from, to, changed);
       isLast = to === undefined;
       if (isLast) this.close();
       else this.#from = to;
@@ -319,16 +320,23 @@ export class PagesView implements Iterable<Page> {
     this.#onClose();
   }
 
-  /** Builds a page with the entries that the range had when the view began, and forgets their saved values. */
-  #restore(range: KeyRange, changed: readonly string[]): Page {
-    const writer = new PageWriter(PAGE_BYTES + changed.length * ENTRY_BYTES_MAX);
-    const saved = new Map(changed.map((key) => [key, this.#saved.get(key)]));
-    for (const key of mergeSortedKeys(this.#map.keys(range), changed)) {
-      const old = saved.get(key);
-      if (old === undefined) writer.add(nameOfKey(key), defined(this.#map.get(key), "the value of a listed key"));
-      else if (old.length > 0) writer.add(nameOfKey(key), old.subarray(PRESENT.length));
+  /**
+   * Builds a page with the entries that a range of `page` had when the view began, and forgets their saved values. The
+   * entries between the changed keys are copied in runs.
+   */
+  #restore(page: Page, from: string, to: string | undefined, changed: readonly string[]): Page {
+    this.#writer ??= new PageWriter(PAGE_BYTES + MERGED_ENTRIES_MAX * ENTRY_BYTES_MAX);
+    const end = to === undefined ? entryCountOf(page) : searchPage(page, nameOfKey(to));
+    let next = searchPage(page, nameOfKey(from));
+    for (const key of changed) {
+      const name = nameOfKey(key);
+      const index = searchPage(page, name);
+      this.#writer.addRange({ page, from: next, to: index });
+      next = index < end && compareName(page, index, name) === 0 ? index + 1 : index;
+      const old = defined(this.#saved.get(key), "a changed key has a saved value");
+      if (old.length > 0) this.#writer.add(name, old.subarray(PRESENT.length));
+      this.#saved.delete(key);
     }
-    for (const key of changed) this.#saved.delete(key);
-    return writer.finish();
+    return this.#writer.addRange({ page, from: next, to: end }).finish();
   }
 }

@@ -129,6 +129,13 @@ export class PageWriter {
     return this;
   }
 
+  addRange({ page, from, to }: EntryRange): this {
+    const first = entryStartOf(page, from);
+    for (let index = from; index < to; index++) this.#ends.push(this.#end + entryStartOf(page, index + 1) - first);
+    this.#end += copy.call(page.slab, this.#bytes, this.#end, first, entryStartOf(page, to));
+    return this;
+  }
+
   /** Returns the page, and begins a new one in the same buffer. So the page is valid only until the next `add`. */
   finish(): Page {
     let length = this.#end;
