@@ -5,6 +5,7 @@
  * returns.
  */
 import { writeSync } from "node:fs";
+import { flushCompileCache } from "node:module";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
 import { EXIT_CODES, formatCliFailure, formatFatalError } from "../common/failure.js";
@@ -48,6 +49,8 @@ export class ProcessLifecycle {
 
   becomeReady(): void {
     this.#ready = true;
+    // Node writes its cache of compiled code only at an orderly exit. A server that is killed needs it most.
+    flushCompileCache();
   }
 
   /**
