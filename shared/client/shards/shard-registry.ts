@@ -379,15 +379,20 @@ export class ShardRegistry {
    */
   async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
     const { signal } = this.#stop;
+    let isAwaited = true;
+    const onFollowed = (): void => {
+      isAwaited = false;
+      onCurrent();
+    };
     for (let rounds = 0; !signal.aborted; rounds++) {
       const [suspect, informed] = [this.#suspect, this.#informed];
       this.#suspect = undefined;
       this.#informed = undefined;
-      if (informed !== undefined && (await this.#followOne(informed, onCurrent))) continue;
+      if (informed !== undefined && (await this.#followOne(informed, onFollowed))) continue;
       try {
         for await (const address of this.#finder.candidates(suspect)) {
           if (signal.aborted) return;
-          if (!(await this.#followOne(address, onCurrent))) continue;
+          if (!(await this.#followOne(address, onFollowed))) continue;
           // The stream worked, and has now ended. Start a new search instead of trying the remaining candidates: they
           // answered before the stream began, so their answers are outdated.
           rounds = 0;
@@ -401,7 +406,8 @@ export class ShardRegistry {
       if (signal.aborted) return;
       // Back off before the next search. The backoff grows up to `UNREACHABLE_RETRY_MAX_MS` (second pause). A failing
       // call can cut it short with `hurry`, because that call may need a newer registry. Even then, the search waits as
-      // long as a call waits between its retries (first pause).
+      // long as a call waits between its retries (first pause). `connect` is waiting too, until the first stream works.
+      if (isAwaited) this.#endPause.abort();
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_RETRY_MAX_MS), this.#endPause.signal),

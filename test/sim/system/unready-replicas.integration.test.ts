@@ -10,7 +10,7 @@ import type { NodeHost } from "../../../nodehost/index.js";
 import { objectCalls } from "../../../nodehost/objects/host-objects.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
 import { defined } from "../../../shared/assert.js";
-import { HostClient } from "../../../shared/client/index.js";
+import { HostClient, ShardRegistry } from "../../../shared/client/index.js";
 import type { ObjectCalls } from "../../../shared/objects/port.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { appliedText } from "../../../shared/text/applied.js";
@@ -89,4 +89,17 @@ test("an unchecked replica answers no queries of objects until its check has pas
   await world.when("it is ready", () => shown()?.unready === undefined, 5_000);
   await ask();
   await run.verify();
+});
+
+test("a client that has long waited for its first host connects as soon as one is back", async () => {
+  const { run, system, world, number } = await crashed("read");
+  const address = defined(system.apiAddresses[number], "an address");
+  const open = () => ShardRegistry.open([address], system.clientAccess(), { timeoutMs: 60_000 });
+  // The clients begin at different times, so that some have just searched in vain when the host returns.
+  const waiting = [];
+  for (let n = 0; n < 5; n++, await world.run(1_000)) waiting.push(open());
+  await world.run(8_000);
+  system.start(number);
+  const registries = [await world.until(open()), ...(await world.until(Promise.all(waiting), 1_000))];
+  for (const registry of registries) registry.close();
 });
