@@ -7,6 +7,7 @@ import type { Timers } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { createShardOperationCaller, encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { unreadyText } from "../../shared/types/replica-report.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { ConsistentCutCalls, PinnedShardState } from "./keyspace-cut.js";
@@ -41,6 +42,8 @@ export class BackupHosts {
   readonly #signal: AbortSignal;
   readonly #timers: Timers;
   readonly #clients = new Map<string, { readonly client: HostClient; readonly exports: ExportClient }>();
+  /** The number of shards that each host has been chosen to export. */
+  readonly #exportCounts = new Map<HostId, number>();
 
   constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal, timers: Timers) {
     this.#timers = timers;
@@ -54,7 +57,7 @@ export class BackupHosts {
    * in `avoided`. Throws if no replica runs. The export fails unless it has all acknowledged writes.
    */
   present(shardId: ShardId, avoided: readonly HostId[]): ExportSource {
-    const { hostId, exports } = this.#choose(shardId, 0, avoided);
+    const { hostId, exports } = this.#chooseExporter(shardId, avoided);
     return { hostId, stream: () => this.#stream(exports, { shardId }) };
   }
 
@@ -132,7 +135,8 @@ export class BackupHosts {
       release: async (shardId, id, attempt) =>
         (await operate(encodeShardOperationCall(shardId, "release", { id }), attempt)) === true,
       pin: async (shardId, attempt) => {
-        const { hostId, client, exports } = this.#choose(shardId, attempt);
+        const { hostId, client, exports } =
+          attempt === 0 ? this.#chooseExporter(shardId) : this.#choose(shardId, attempt);
         const { index, close } = await client.pinState(shardId, limit);
         return { hostId, stream: () => this.#stream(exports, { shardId, pinnedIndex: index }), close };
       },
@@ -178,11 +182,27 @@ export class BackupHosts {
    * applied index could change with each host report, so retries in that order might keep choosing the same replica.
    */
   #choose(shardId: ShardId, attempt: number, avoided: readonly HostId[] = []) {
-    this.#signal.throwIfAborted();
     const running = this.#running(shardId).filter(({ hostId }) => !avoided.includes(hostId));
     if (attempt === 0) running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
     else running.sort((a, b) => a.replicaId - b.replicaId);
-    const chosen = running[attempt % running.length];
+    return this.#connect(running[attempt % running.length]);
+  }
+
+  /**
+   * Chooses the replica that exports a shard. Any replica will do, because it first waits for a read index. A host gives
+   * exports only a share of its time, so they are spread over the hosts whose replicas keep up.
+   */
+  #chooseExporter(shardId: ShardId, avoided: readonly HostId[] = []) {
+    const countOf = ({ hostId }: { hostId: HostId }): number => this.#exportCounts.get(hostId) ?? 0;
+    const [chosen] = this.#running(shardId)
+      .filter(({ hostId }) => !avoided.includes(hostId))
+      .sort((a, b) => +a.mayLag - +b.mayLag || countOf(a) - countOf(b) || +a.leads - +b.leads);
+    if (chosen !== undefined) this.#exportCounts.set(chosen.hostId, countOf(chosen) + 1);
+    return this.#connect(chosen);
+  }
+
+  #connect(chosen: { readonly hostId: HostId; readonly apiAddress: string } | undefined) {
+    this.#signal.throwIfAborted();
     if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no reachable host runs a replica with data");
     const { hostId, apiAddress } = chosen;
     const clients = this.#clients.get(apiAddress) ?? {
@@ -198,7 +218,9 @@ export class BackupHosts {
     return new CurrentReports(view).replicasOf(shardId).flatMap(({ hostId, info }) => {
       const apiAddress = view.db.hosts.get(hostId)?.apiAddress ?? "";
       if (info === undefined || info.fault !== "" || info.role === "witness" || apiAddress === "") return [];
-      return [{ hostId, apiAddress, replicaId: info.replicaId, applied: info.applied, leads: info.isLeader }];
+      const { replicaId, applied, isLeader: leads, role, leaderId, trouble } = info;
+      const mayLag = role !== "voter" || leaderId === 0 || trouble !== undefined || unreadyText(info) !== "";
+      return [{ hostId, apiAddress, replicaId, applied, leads, mayLag }];
     });
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports
- * shard 0. Every other shard is exported by a host that has one of its replicas, preferably a follower. The shards of a
+ * shard 0. Every other shard is exported by a host that has one of its replicas (backup-hosts.ts). The shards of a
  * keyspace of objects are exported from a consistent cut, in which no message between them is lost or duplicated
  * (keyspace-cut.ts).
  *
@@ -262,11 +262,12 @@ async function exportShards(
     const pin = pins?.get(shardId);
     return pin === undefined ? exportCurrentState(run, shardId) : exportShard(run, shardId, () => pin);
   };
-  const { atOnce } = run.target;
   const entries: BackupEntry[] = [];
-  for (let at = 0; at < shardIds.length; at += atOnce) {
-    entries.push(...(await Promise.all(shardIds.slice(at, at + atOnce).map(one))));
-  }
+  const waiting = shardIds.entries();
+  const work = async (): Promise<void> => {
+    for (const [at, shardId] of waiting) entries[at] = await one(shardId);
+  };
+  await Promise.all(Array.from({ length: run.target.atOnce }, work));
   return entries;
 }
 
