@@ -92,7 +92,7 @@ test("an unchecked replica answers no queries of objects until its check has pas
 });
 
 test("a client that has long waited for its first host connects as soon as one is back", async () => {
-  const { run, system, world, number } = await crashed("read");
+  const { system, world, number } = await crashed("read");
   const address = defined(system.apiAddresses[number], "an address");
   const open = () => ShardRegistry.open([address], system.clientAccess(), { timeoutMs: 60_000 });
   // The clients begin at different times, so that some have just searched in vain when the host returns.
