@@ -36,8 +36,7 @@ export interface MedianClockRange {
 export function medianClockRange(votes: Iterable<HostClockOffset>): MedianClockRange {
   const machines = new Map<string, number[]>();
   for (const { machine, offsetMs } of votes) {
-    const ofHosts = machines.get(machine) ?? [];
-    machines.set(machine, ofHosts);
+    const ofHosts = machines.getOrInsert(machine, []);
     if (offsetMs !== undefined) ofHosts.push(offsetMs);
   }
   const medians = [...machines.values()].map(median);

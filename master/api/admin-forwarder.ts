@@ -101,12 +101,7 @@ export class AdminForwarder {
   }
 
   #client(address: string): Client {
-    let client = this.#clients.get(address);
-    if (client === undefined) {
-      client = new GrpcClient(address, this.#access);
-      this.#clients.set(address, client);
-    }
-    return client;
+    return this.#clients.getOrInsertComputed(address, () => new GrpcClient(address, this.#access));
   }
 }
 

@@ -302,12 +302,10 @@ export class FailureDetector {
   }
 
   #track(hostId: HostId): TrackedHost {
-    let host = this.#hosts.get(hostId);
-    if (host === undefined) {
-      host = new TrackedHost(hostId, this.#timing, this.#clock.nowMs, this.#clock.gaps);
-      this.#hosts.set(hostId, host);
-    }
-    return host;
+    return this.#hosts.getOrInsertComputed(
+      hostId,
+      () => new TrackedHost(hostId, this.#timing, this.#clock.nowMs, this.#clock.gaps),
+    );
   }
 
   #advance(nowMs: number): void {
@@ -379,9 +377,7 @@ export class FailureDetector {
       // Skip silent hosts without replicas. Otherwise a host that was replaced long ago would make the next failure in
       // its zone look like a zone outage.
       if (registered.empty === true && (isSilent || !host.heard)) continue;
-      const tally = zones.get(registered.zone) ?? new SilentMachines();
-      tally.add(registered.machine, isSilent);
-      zones.set(registered.zone, tally);
+      zones.getOrInsertComputed(registered.zone, () => new SilentMachines()).add(registered.machine, isSilent);
     }
     this.#zones.update(zones, this.#clock.nowMs);
   }

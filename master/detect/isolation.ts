@@ -69,9 +69,7 @@ function isolatedHosts(attempts: readonly PeerConnectionAttempt[]): ReadonlyMap<
   const byHost = new Map<HostId, PeerConnectionAttempt[]>();
   for (const attempt of attempts) {
     for (const end of [attempt.from, attempt.to]) {
-      const own = byHost.get(end);
-      if (own === undefined) byHost.set(end, [attempt]);
-      else own.push(attempt);
+      byHost.getOrInsert(end, []).push(attempt);
     }
   }
   const isolated = new Set<HostId>();

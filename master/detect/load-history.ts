@@ -83,8 +83,7 @@ export class LoadHistory {
     const step = Math.floor(nowMs / STEP_MS);
     if (step !== this.#lastStep) this.#forget(step);
     this.#lastStep = step;
-    const rings = this.#hosts.get(hostId) ?? newRings();
-    this.#hosts.set(hostId, rings);
+    const rings = this.#hosts.getOrInsertComputed(hostId, newRings);
     rings.lastStep = step;
     const sample = sampleOf(load);
     for (const field of FIELDS) {

@@ -16,10 +16,9 @@ export class SilentMachines {
       if (silent) this.#silent += 1;
       return;
     }
-    const counts = this.#machines.get(machine) ?? { hosts: 0, silent: 0 };
+    const counts = this.#machines.getOrInsert(machine, { hosts: 0, silent: 0 });
     counts.hosts += 1;
     if (silent) counts.silent += 1;
-    this.#machines.set(machine, counts);
   }
 
   get hosts(): number {

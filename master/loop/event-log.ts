@@ -52,8 +52,7 @@ export class EventLog {
   }
 
   #tell({ kind, severity, subject, text }: EventRecord, nowMs: number): void {
-    const period = this.#periods.get(kind) ?? { sinceMs: nowMs, lines: 0, omitted: 0 };
-    this.#periods.set(kind, period);
+    const period = this.#periods.getOrInsert(kind, { sinceMs: nowMs, lines: 0, omitted: 0 });
     if (period.lines === LINES_MAX) {
       period.omitted += 1;
       return;

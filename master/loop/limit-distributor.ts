@@ -63,9 +63,7 @@ export class LimitDistributor {
     const byHost = new Map<HostId, AssignedLimits[]>();
     const add = (row: AssignedLimits, hostIds: Iterable<HostId>): void => {
       for (const hostId of new Set(hostIds)) {
-        const rows = byHost.get(hostId) ?? [];
-        rows.push(row);
-        byHost.set(hostId, rows);
+        byHost.getOrInsert(hostId, []).push(row);
       }
     };
     const closedRows = () => [...db.shards.values()].map(({ shardId }) => closed(db, shardId));

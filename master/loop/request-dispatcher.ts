@@ -48,9 +48,8 @@ export class RequestDispatcher {
       if (action.kind !== "request") continue;
       const { hostId } = action;
       const request = this.#complete(action.request);
-      const requests = open.get(hostId) ?? new Map<string, HostRequest>();
+      const requests = open.getOrInsert(hostId, new Map());
       requests.set(request.requestId, request);
-      open.set(hostId, requests);
       if (this.#pushed.has(request.requestId) || this.#push(hostId, request)) pushed.add(request.requestId);
     }
     this.#open = open;

@@ -47,8 +47,7 @@ export class TransferFallback {
     const byHost = new Map<HostId, LeaderTransfer[]>();
     for (const { shardId, apiTransfer } of plan.shards) {
       if (apiTransfer === undefined || this.#askedMs.has(apiTransfer.hostId)) continue;
-      const transfers = byHost.get(apiTransfer.hostId) ?? [];
-      byHost.set(apiTransfer.hostId, transfers);
+      const transfers = byHost.getOrInsert(apiTransfer.hostId, []);
       if (transfers.length < view.config.transfersMax) transfers.push({ shardId, replicaId: apiTransfer.replicaId });
     }
     for (const [hostId, transfers] of byHost) {

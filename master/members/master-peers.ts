@@ -53,9 +53,10 @@ export class MasterPeers {
     try {
       if (!reachable || this.#isClosed) throw new OpError("DL_ERR_UNREACHABLE", apiAddress);
       this.#access ??= Access.of(this.#credentials);
-      const link =
-        this.#links.get(apiAddress) ?? new HostCallSender(new MonitoredHostConnection(apiAddress, this.#access));
-      this.#links.set(apiAddress, link);
+      const link = this.#links.getOrInsertComputed(
+        apiAddress,
+        () => new HostCallSender(new MonitoredHostConnection(apiAddress, this.#access)),
+      );
       return { master, reply: await link.call(method, request, createCallTimeLimits(TIMEOUT_MS)) };
     } catch (error) {
       return { master, error };

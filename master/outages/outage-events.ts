@@ -191,8 +191,7 @@ export class OutageEvents {
         this.#returnedMs.delete(shardId);
         continue;
       }
-      const returnedMs = this.#returnedMs.get(shardId) ?? nowMs;
-      this.#returnedMs.set(shardId, returnedMs);
+      const returnedMs = this.#returnedMs.getOrInsert(shardId, nowMs);
       if (nowMs - returnedMs < waitMs || this.#evidence.unexamined.has(shardId)) continue;
       const beganAtMs = this.#recorded.get(shardId)?.beganAtMs ?? 0;
       found.push({ shardId, beganAtMs, endedAtMs: toWallClock(returnedMs), isUpperBound: true });

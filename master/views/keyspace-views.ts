@@ -100,8 +100,12 @@ function* figuresOf(
     }
     for (const runs of report.runs) {
       const { type, method } = runs;
-      const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...emptyRunCounts() };
-      methods.set(`${type} ${method}`, sum);
+      const sum = methods.getOrInsertComputed(`${type} ${method}`, () => ({
+        type,
+        method,
+        perSecond: 0,
+        ...emptyRunCounts(),
+      }));
       addRunCounts(sum, runs);
       sum.perSecond += toMethodRunsPerSecond(sumOf(runs.outcomes, Number), report);
     }

@@ -53,9 +53,7 @@ function accessNotes(holders: readonly Holder[]): string[] {
   const byWarning = new Map<string, string[]>();
   for (const { holder, warnings = [] } of holders) {
     for (const warning of warnings) {
-      const names = byWarning.get(warning) ?? [];
-      names.push(holder);
-      byWarning.set(warning, names);
+      byWarning.getOrInsert(warning, []).push(holder);
     }
   }
   const lines = [...byWarning].map(([warning, names]) => `${someOf(names)}: ${warning}`);

@@ -290,9 +290,8 @@ export class DurablePeerRecordStore implements PeerRecordStore {
     } else if (kind === "replica") {
       const origin = readOrigin(value);
       if (origin === undefined) return;
-      const shard = this.#replicas.get(Number(first)) ?? new Map<ReplicaId, Origin>();
+      const shard = this.#replicas.getOrInsert(Number(first), new Map());
       shard.set(Number(second), origin);
-      this.#replicas.set(Number(first), shard);
       this.#replicaCount += 1;
     } else if (kind === "unproven") {
       this.#unproven.add(key);

@@ -175,8 +175,7 @@ export class CallForwarder {
 
   /** Returns a link whose calls carry the name and role of the caller that sent `metadata`. */
   forCaller(address: string, metadata: Metadata): HostCallSender {
-    const links = this.#callerLinks.get(metadata) ?? new Map<string, HostCallSender>();
-    this.#callerLinks.set(metadata, links);
+    const links = this.#callerLinks.getOrInsert(metadata, new Map());
     let link = links.get(address);
     if (link === undefined) {
       const passed = this.#forwardingMetadata();

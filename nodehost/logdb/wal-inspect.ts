@@ -76,11 +76,10 @@ class CountingMerge extends WalReplay {
 
   override frame(frame: VerifiedFrame): void {
     const { id } = frame.segment;
-    const counted = this.counts.get(id) ?? { frames: 0, firstSequence: undefined, lastSequence: undefined };
+    const counted = this.counts.getOrInsert(id, { frames: 0, firstSequence: undefined, lastSequence: undefined });
     counted.frames += 1;
     counted.firstSequence ??= frame.sequence;
     counted.lastSequence = frame.sequence;
-    this.counts.set(id, counted);
     super.frame(frame);
   }
 }

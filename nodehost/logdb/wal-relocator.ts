@@ -374,9 +374,7 @@ class Relocation implements PreparedAppend {
       const bytes = read.get(range);
       if (bytes === undefined || !replica.log.holds(range) || replica.damage !== undefined) continue;
       const { first, last } = range;
-      const blocks = parts.get(replica);
-      if (blocks === undefined) parts.set(replica, [{ first, last, bytes, range }]);
-      else blocks.push({ first, last, bytes, range });
+      parts.getOrInsert(replica, []).push({ first, last, bytes, range });
     }
     return parts.size === 0 ? undefined : new Relocation(parts);
   }

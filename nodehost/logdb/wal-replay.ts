@@ -118,12 +118,7 @@ export class WalReplay {
   }
 
   #doubt(replica: WalReplica): Doubt {
-    let doubt = this.#doubts.get(replica);
-    if (doubt === undefined) {
-      doubt = { broken: undefined, unproven: undefined };
-      this.#doubts.set(replica, doubt);
-    }
-    return doubt;
+    return this.#doubts.getOrInsertComputed(replica, () => ({ broken: undefined, unproven: undefined }));
   }
 
   #replica(key: ReplicaKey): WalReplica {

@@ -166,9 +166,7 @@ export class WalReplicaTable {
   }
 
   add(replica: WalReplica): void {
-    const list = this.#shards.get(replica.shardId);
-    if (list === undefined) this.#shards.set(replica.shardId, [replica]);
-    else list.push(replica);
+    this.#shards.getOrInsert(replica.shardId, []).push(replica);
     this.#count += 1;
   }
 

@@ -73,8 +73,7 @@ export class PeerContacts {
         const roundTripMs = transport.roundTripMs?.(hostId);
         return roundTripMs === undefined ? contact : { ...contact, roundTripMicros: Math.ceil(1_000 * roundTripMs) };
       }
-      const failure = this.#failures.get(hostId) ?? { sinceMs: nowMs, why: "" };
-      this.#failures.set(hostId, failure);
+      const failure = this.#failures.getOrInsert(hostId, { sinceMs: nowMs, why: "" });
       return { hostId, connected: false, failingMs: Math.round(nowMs - failure.sinceMs), why: failure.why };
     });
     for (const hostId of this.#called) transport.beat(hostId);

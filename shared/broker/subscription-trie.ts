@@ -39,8 +39,7 @@ export class SubscriptionTrie<T extends SubjectSubscription> {
   add(interest: T): void {
     let node = this.#root;
     for (const token of interest.subject.split(".")) {
-      const next = node.below.get(token) ?? emptyNode<T>();
-      node.below.set(token, next);
+      const next = node.below.getOrInsertComputed(token, () => emptyNode<T>());
       node = next;
     }
     if (node.here.has(interest)) return;
@@ -109,9 +108,7 @@ function group<T extends SubjectSubscription>(found: readonly T[]): MatchedSubsc
       plain.push(interest);
       continue;
     }
-    const members = queues.get(interest.queue) ?? [];
-    members.push(interest);
-    queues.set(interest.queue, members);
+    queues.getOrInsert(interest.queue, []).push(interest);
   }
   return { plain, queues: [...queues.values()] };
 }

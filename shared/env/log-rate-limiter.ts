@@ -28,8 +28,7 @@ export class LogRateLimiter {
    */
   take(kind: string, nowMs: number): number | undefined {
     const key = this.#periods.has(kind) || this.#hasSpace(nowMs) ? kind : "";
-    const period = this.#periods.get(key) ?? { endMs: 0, lines: 0, leftOut: 0 };
-    this.#periods.set(key, period);
+    const period = this.#periods.getOrInsert(key, { endMs: 0, lines: 0, leftOut: 0 });
     if (nowMs >= period.endMs) Object.assign(period, { endMs: nowMs + this.#periodMs, lines: 0 });
     period.lines += 1;
     const { leftOut } = period;

@@ -35,9 +35,7 @@ export function groupHostsByMachine<Host extends HostLocation>(
   const machines = new Map<string, Host[]>();
   for (const host of hosts) {
     const machine = machineOf(host);
-    const known = machines.get(machine);
-    if (known === undefined) machines.set(machine, [host]);
-    else known.push(host);
+    machines.getOrInsert(machine, []).push(host);
   }
   return machines;
 }

@@ -33,12 +33,7 @@ export class HostInfoFetcher {
   }
 
   client(address: string): HostClient {
-    let client = this.#clients.get(address);
-    if (client === undefined) {
-      client = new HostClient(address);
-      this.#clients.set(address, client);
-    }
-    return client;
+    return this.#clients.getOrInsertComputed(address, () => new HostClient(address));
   }
 
   close(): void {

@@ -154,8 +154,7 @@ class ChainSearch {
    */
   #extend({ chain, tally, hostId, keepsBelow }: OpenEnd, to: HostId): Chain | undefined {
     const round = this.#round;
-    const reached = this.#reached.get(tally) ?? new Map<HostId, number>();
-    this.#reached.set(tally, reached);
+    const reached = this.#reached.getOrInsert(tally, new Map());
     if (keepsBelow <= (reached.get(to) ?? 0)) return undefined;
     const led = round.chooseShard(tally, hostId, to, (candidate) => {
       const undoesRelief = round.cpu.wouldUndoRelief(candidate, to);

@@ -36,8 +36,7 @@ export class LeaderCounts {
 
   add(led: ShardLeadership): void {
     const { hostId } = led.leader;
-    const shards = this.#shardsByHost.get(hostId) ?? [];
-    this.#shardsByHost.set(hostId, shards);
+    const shards = this.#shardsByHost.getOrInsert(hostId, []);
     this.counts.set(hostId, shards.push(led));
     for (const target of led.targets) if (!this.counts.has(target)) this.counts.set(target, 0);
     this.#size += 1;

@@ -238,9 +238,7 @@ export class ReplicaRound {
     }
     const groups = new Map<string, ShardId[]>();
     for (const shard of [...shardIds].flatMap((shardId) => db.shards.get(shardId) ?? [])) {
-      const members = groups.get(this.#groupOf(shard)) ?? [];
-      members.push(shard.shardId);
-      groups.set(this.#groupOf(shard), members);
+      groups.getOrInsert(this.#groupOf(shard), []).push(shard.shardId);
     }
     this.#groups.set(hostId, groups);
     return groups;

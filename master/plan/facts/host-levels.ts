@@ -58,9 +58,7 @@ export function featureLevelNoteLines(view: FeatureLevelView): string[] {
   for (const { hostId, raftAddress } of view.db.hosts.values()) {
     const note = hostFeatureLevelNote(view, hostId);
     if (note === "") continue;
-    const addresses = notes.get(note) ?? [];
-    addresses.push(raftAddress);
-    notes.set(note, addresses);
+    notes.getOrInsert(note, []).push(raftAddress);
   }
   return [...notes].map(([note, addresses]) => {
     const more = addresses.length > NAMED_MAX ? ` and ${addresses.length - NAMED_MAX} more` : "";

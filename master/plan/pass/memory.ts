@@ -280,7 +280,7 @@ export class PlanMemoryBuilder {
   }
 
   host(hostId: HostId): ConditionTimers<HostTimer> {
-    return new ConditionTimers(this.#nowMs, this.#last.hosts.get(hostId), () => getOrAdd(this.#hosts, hostId, {}));
+    return new ConditionTimers(this.#nowMs, this.#last.hosts.get(hostId), () => this.#hosts.getOrInsert(hostId, {}));
   }
 
   shard(shardId: ShardId): ConditionTimers<ShardTimer> {
@@ -304,7 +304,7 @@ export class PlanMemoryBuilder {
   requestedSince(shardId: ShardId, request: string): number {
     const shard = this.#shard(shardId);
     shard.requests ??= new Map();
-    return getOrAdd(shard.requests, request, this.#last.shards.get(shardId)?.requests?.get(request) ?? this.#nowMs);
+    return shard.requests.getOrInsert(request, this.#last.shards.get(shardId)?.requests?.get(request) ?? this.#nowMs);
   }
 
   /** Keeps the whole record of a shard that this pass has skipped. Must be called after all rules have run. */
@@ -356,20 +356,14 @@ export class PlanMemoryBuilder {
   }
 
   #shard(shardId: ShardId): ShardMemory {
-    return getOrAdd(this.#shards, shardId, { timers: {} });
+    return this.#shards.getOrInsert(shardId, { timers: {} });
   }
 
   #member(shardId: ShardId, replicaId: ReplicaId): MemberMemory {
     const shard = this.#shard(shardId);
     shard.members ??= new Map();
-    return getOrAdd(shard.members, replicaId, { timers: {} });
+    return shard.members.getOrInsert(replicaId, { timers: {} });
   }
-}
-
-function getOrAdd<K, V>(map: Map<K, V>, key: K, initial: V): V {
-  const known = map.get(key);
-  if (known === undefined) map.set(key, initial);
-  return known ?? initial;
 }
 
 function merge<K, V>(last: ReadonlyMap<K, V>, added: ReadonlyMap<K, V>, isKept: (value: V) => boolean): Map<K, V> {

@@ -171,11 +171,10 @@ function fullestMachines({ view }: PlanContext, resource: HostResource, hosts: r
   for (const host of hosts) {
     const { hostId } = host;
     const name = machineOf(host);
-    const machine = machines.get(name) ?? { hostIds: [], bytes: 0 };
+    const machine = machines.getOrInsert(name, { hostIds: [], bytes: 0 });
     const load = view.reports.of(hostId)?.load;
     machine.hostIds.push(hostId);
     machine.bytes += (load && resource.gaugeOf(load)?.dataBytes) ?? 0;
-    machines.set(name, machine);
   }
   const fullest = [...machines.values()].filter(({ bytes }) => bytes > 0).sort((a, b) => b.bytes - a.bytes);
   return fullest.slice(0, TRIED_MAX).map(({ hostIds }) => hostIds);

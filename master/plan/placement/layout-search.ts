@@ -59,9 +59,7 @@ export class LayoutSearches {
     )
       return undefined;
     const kind = `${spec.voters} ${spec.witnesses} ${spec.app} ${spec.region} ${spec.placement.join(" ")}`;
-    const search = this.#searches.get(kind) ?? new LayoutSearch(spec, this.#byId, this.#targets);
-    this.#searches.set(kind, search);
-    return search;
+    return this.#searches.getOrInsertComputed(kind, () => new LayoutSearch(spec, this.#byId, this.#targets));
   }
 
   #shareDomain(hostIds: readonly HostId[]): boolean {

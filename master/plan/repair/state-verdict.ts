@@ -57,9 +57,7 @@ export function compareStateHashes(answers: readonly ReplicaStateHash[]): StateH
 function groupsOf(answers: readonly ReplicaStateHash[]): ReplicaStateHash[][] {
   const groups = new Map<string, ReplicaStateHash[]>();
   for (const answer of answers) {
-    const group = groups.get(answer.hash ?? "") ?? [];
-    group.push(answer);
-    groups.set(answer.hash ?? "", group);
+    groups.getOrInsert(answer.hash ?? "", []).push(answer);
   }
   const votes = (group: readonly ReplicaStateHash[]): number => group.filter((a) => a.votes).length;
   return [...groups.values()].sort((a, b) => votes(b) - votes(a) || b.length - a.length);

@@ -188,10 +188,13 @@ function peersOfLeaders(engine: Leaders): PeerOfLeaders[] {
     for (const { replicaId, lastContactMs } of peers) {
       const target = memberAddressOf(membership, replicaId);
       if (target === undefined) continue;
-      const peer = found.get(target) ?? { target, heardMs: engine.hosts.heardMs(target), timeoutMs };
+      const peer = found.getOrInsertComputed(target, () => ({
+        target,
+        heardMs: engine.hosts.heardMs(target),
+        timeoutMs,
+      }));
       peer.heardMs = Math.max(peer.heardMs, lastContactMs);
       peer.timeoutMs = Math.min(peer.timeoutMs, timeoutMs);
-      found.set(target, peer);
     }
   }
   return [...found.values()].sort((a, b) => (a.target < b.target ? -1 : 1));

@@ -92,9 +92,7 @@ export class HostLimits implements ShardLimiterDeps {
       if (replica === undefined || calls === 0) continue;
       for (const [replicaId, target] of membersOf(replica.raft.membership)) {
         if (replicaId === replica.replicaId) continue;
-        const counts = byTarget.get(target) ?? [];
-        counts.push({ shardId, calls });
-        byTarget.set(target, counts);
+        byTarget.getOrInsert(target, []).push({ shardId, calls });
       }
     }
     for (const [target, counts] of byTarget) transport.pulse(target, { kind: "calls", counts });

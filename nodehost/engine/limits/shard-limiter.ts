@@ -221,8 +221,7 @@ export class ShardLimiter implements CallLimiter {
   }
 
   #reject(code: LimitErrorCode): OpError {
-    const error = this.#errors.get(code) ?? new OpError(code, this.#describe(code));
-    this.#errors.set(code, error);
+    const error = this.#errors.getOrInsertComputed(code, () => new OpError(code, this.#describe(code)));
     this.#deps.onRejected(this.#replica.shardId, error);
     return error;
   }

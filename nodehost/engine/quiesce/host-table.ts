@@ -166,11 +166,13 @@ export class WatchedHostTable {
    * the count, and -1 to remove it. `wanting` is true if that replica may quiesce.
    */
   count(target: Target, members: 1 | -1, wanting: boolean): void {
-    let link = this.#links.get(target);
-    if (link === undefined) {
-      link = { target, members: 0, wanting: 0, host: undefined, left: new Set() };
-      this.#links.set(target, link);
-    }
+    const link = this.#links.getOrInsertComputed(target, () => ({
+      target,
+      members: 0,
+      wanting: 0,
+      host: undefined,
+      left: new Set(),
+    }));
     link.members += members;
     if (wanting) link.wanting += members;
     if (link.members > 0) return;

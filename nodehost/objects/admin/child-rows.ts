@@ -200,12 +200,7 @@ export class ChildRows {
   }
 
   #tallyOf(type: string): Tally {
-    let tally = this.#types.get(type);
-    if (tally === undefined) {
-      tally = { type, all: 0, kept: 0, versions: new Map() };
-      this.#types.set(type, tally);
-    }
-    return tally;
+    return this.#types.getOrInsertComputed(type, () => ({ type, all: 0, kept: 0, versions: new Map() }));
   }
 
   #addForeign(id: number): void {

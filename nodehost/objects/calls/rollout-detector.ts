@@ -73,8 +73,11 @@ export class RolloutDetector {
    */
   async explain(app: string, unknown: UnknownMethod): Promise<OpError> {
     const { env } = this.#options;
-    const survey = this.#surveys.get(app) ?? { startedMs: -Infinity, done: Promise.resolve(), names: new Map() };
-    this.#surveys.set(app, survey);
+    const survey = this.#surveys.getOrInsertComputed(app, () => ({
+      startedMs: -Infinity,
+      done: Promise.resolve(),
+      names: new Map(),
+    }));
     if (env.now() - survey.startedMs >= ROUND_MS) {
       survey.startedMs = env.now();
       survey.done = this.#round(app, survey.names);

@@ -131,8 +131,7 @@ export class EffectLimiter {
    * lines that were suppressed before it.
    */
   takeLogLine(what: string, nowMs: number): number | undefined {
-    const period = this.#logged.get(what) ?? { endMs: 0, lines: 0, leftOut: 0 };
-    this.#logged.set(what, period);
+    const period = this.#logged.getOrInsert(what, { endMs: 0, lines: 0, leftOut: 0 });
     if (nowMs >= period.endMs) Object.assign(period, { endMs: nowMs + LOGGED.perMs, lines: 0 });
     period.lines += 1;
     const { leftOut } = period;

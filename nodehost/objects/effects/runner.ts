@@ -464,8 +464,7 @@ export class EffectRunner {
       // If the attempt's replica was removed from the shard, it was moved on purpose, so requeue the attempt instead of
       // failing it. The masters also remove the replicas of a dead host, but only long after the lease has ended. By
       // then the dead host's attempts have already failed, so they never get here.
-      const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
-      removed.set(task.runner, wasRemoved);
+      const wasRemoved = removed.getOrInsertComputed(task.runner, () => this.#replica.wasRemoved(task.runner));
       if (
         !wasRemoved &&
         !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? EFFECT_LEASE_SPLIT_EXTRA_MS : 0))

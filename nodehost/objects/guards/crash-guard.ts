@@ -130,12 +130,7 @@ export class CrashGuard {
   }
 
   #codeOf(type: string): number {
-    let code = this.#codes.get(type);
-    if (code === undefined) {
-      code = checksumOf(this.#replica.machine.definitions.get(type));
-      this.#codes.set(type, code);
-    }
-    return code;
+    return this.#codes.getOrInsertComputed(type, () => checksumOf(this.#replica.machine.definitions.get(type)));
   }
 }
 

@@ -182,8 +182,7 @@ export class CallerTimeoutEstimator {
   }
 
   #markSlow(shardId: ShardId): SlowShard {
-    const shard = this.#shards.get(shardId) ?? new SlowShard();
-    this.#shards.set(shardId, shard);
+    const shard = this.#shards.getOrInsertComputed(shardId, () => new SlowShard());
     shard.forgetMs = this.#now() + FORGET_MS;
     return shard;
   }

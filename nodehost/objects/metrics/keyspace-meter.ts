@@ -133,8 +133,7 @@ export class KeyspaceMeter {
       // The replica keeps its counts until its keyspace is known.
       if (keyspace === undefined) continue;
       this.#lastKeyspaces.set(replica, keyspace);
-      const led = keyspaces.get(keyspace) ?? noShards();
-      keyspaces.set(keyspace, led);
+      const led = keyspaces.getOrInsertComputed(keyspace, noShards);
       const taken = replica.takeRuns();
       for (const tables of [this.#totals, slice.runs]) addTaken(tables, keyspace, taken);
       for (const hot of taken.hotKeys) hotKeys.push({ keyspace, ...hot });

@@ -92,9 +92,8 @@ export class ExpiryWaits {
   hurry({ type, key }: ObjectName, resume?: () => void): void {
     if (this.#isClosed) return;
     const name = objectIdOf({ type, key });
-    const object = this.#objects.get(name) ?? { type, key, resume, askMs: 0 };
+    const object = this.#objects.getOrInsert(name, { type, key, resume, askMs: 0 });
     object.resume = resume ?? object.resume;
-    this.#objects.set(name, object);
     this.#tellRunner(object);
     this.#timer ??= this.#replica.env.timers.after(POLL_MS, this.#poll);
   }

@@ -284,9 +284,7 @@ async function readTimers(
 ): Promise<Map<number, Timer[]>> {
   const timers = new Map<number, Timer[]>();
   const add = (timer: Timer): void => {
-    const own = timers.get(timer.incarnation) ?? [];
-    own.push(timer);
-    timers.set(timer.incarnation, own);
+    timers.getOrInsert(timer.incarnation, []).push(timer);
   };
   for (const timer of dueTimers) add(timer);
   const row = (r: ValueReader): void => {

@@ -47,8 +47,7 @@ export class RowSpool {
   }
 
   add(id: string, row: SpooledRow): void {
-    const spooled = this.#collections.get(id) ?? { rows: [], bytes: 0, extents: [] };
-    this.#collections.set(id, spooled);
+    const spooled = this.#collections.getOrInsert(id, { rows: [], bytes: 0, extents: [] });
     if (spooled.rows.push(row) === 1) this.#held.push(spooled);
     spooled.bytes += sizeOf(row);
     this.#heldBytes += sizeOf(row);

@@ -323,8 +323,7 @@ export class SimBroker {
       this.#env.timers.after(delayMs, arrive);
       return;
     }
-    const queue = to.inFlight.get(message.from.name) ?? [];
-    to.inFlight.set(message.from.name, queue);
+    const queue = to.inFlight.getOrInsert(message.from.name, []);
     queue.push(arrive);
     this.#env.timers.after(delayMs, () => {
       queue.shift()?.();

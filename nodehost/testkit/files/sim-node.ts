@@ -174,11 +174,7 @@ export class SimFile {
       bytes = this.#current(number).slice();
       bytes.set(part, within);
     } else if (Buffer.compare(part, ZERO_BLOCK) === 0) bytes = ZERO_BLOCK;
-    let block = this.#blocks.get(number);
-    if (block === undefined) {
-      block = { durable: ZERO_BLOCK, unsynced: [] };
-      this.#blocks.set(number, block);
-    }
+    const block = this.#blocks.getOrInsertComputed(number, () => ({ durable: ZERO_BLOCK, unsynced: [] }));
     block.unsynced.push({ mark, bytes });
     this.#dirty.add(number);
   }

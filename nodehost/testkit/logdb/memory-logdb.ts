@@ -250,8 +250,7 @@ class MemoryLogDb implements LogDb {
     const terms: Term[] = [];
     for (const update of updates) {
       const replica = this.#store.replicas.get(idOf(update));
-      const plan = plans.get(idOf(update)) ?? this.#plan(update, replica);
-      plans.set(idOf(update), plan);
+      const plan = plans.getOrInsertComputed(idOf(update), () => this.#plan(update, replica));
       terms.push(checkAndProjectLogUpdate(plan, update, replica?.log));
     }
     if (updates.length === 0) return this.#store.sequence;

@@ -98,9 +98,7 @@ export class SimWorld implements Delays {
    * the connection that carries the data breaks.
    */
   block(from: string, to: string): void {
-    const blocked = this.#blocked.get(from) ?? new Set();
-    blocked.add(to);
-    this.#blocked.set(from, blocked);
+    this.#blocked.getOrInsert(from, new Set()).add(to);
   }
 
   /** Undoes `block`. */

@@ -76,9 +76,8 @@ export class ImportTimerCollector {
 
   addPart(record: ObjectRecord, place: string): void {
     const what = formatObjectName(record);
-    const ahead = this.#ahead.get(what) ?? { place, timers: [] };
+    const ahead = this.#ahead.getOrInsert(what, { place, timers: [] });
     for (const timer of encodeTimers(record)) ahead.timers.push(timer);
-    this.#ahead.set(what, ahead);
   }
 
   /** Returns all timers of an object: those in its record, and those in separate records before it. */

@@ -32,8 +32,7 @@ export class OverloadedShards {
   }
 
   onFailure(shardId: ShardId, timeoutMs: number, nowMs: number): void {
-    const period = this.#periods.get(shardId) ?? new OverloadPeriod(REMEMBERED_TIMEOUTS);
-    this.#periods.set(shardId, period);
+    const period = this.#periods.getOrInsertComputed(shardId, () => new OverloadPeriod(REMEMBERED_TIMEOUTS));
     period.noteRejection(timeoutMs, nowMs);
   }
 

@@ -95,9 +95,7 @@ export class OpenedKeyspaces {
   async open(name: string, options: ClientCallOptions | undefined): Promise<ShardKeyspace> {
     checkKeyspaceName(name);
     await this.parts.follower.within(options, (signal) => this.slots.waitFor(name, signal));
-    const keyspace = this.#opened.get(name) ?? new RoutedKeyspace(name, this);
-    this.#opened.set(name, keyspace);
-    return keyspace;
+    return this.#opened.getOrInsertComputed(name, () => new RoutedKeyspace(name, this));
   }
 
   /** Stops following the registry. */

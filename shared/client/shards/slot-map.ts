@@ -366,11 +366,7 @@ export class SlotMap {
     const range = own ?? retiredSlots;
     if (range === undefined) return;
     const { keyspace } = range;
-    let slots = this.#keyspaces.get(keyspace);
-    if (slots === undefined) {
-      slots = new SlotRanges();
-      this.#keyspaces.set(keyspace, slots);
-    }
+    const slots = this.#keyspaces.getOrInsertComputed(keyspace, () => new SlotRanges());
     this.#byShard.set(shardId, slots);
     this.#ranges.set(shardId, range);
     if (own === undefined) return;

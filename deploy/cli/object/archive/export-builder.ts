@@ -230,8 +230,7 @@ class FoldedObject {
     this.#own ??= { version, fields };
     if (reset) this.#reset = age;
     for (const [name, last, cleared] of collections) {
-      const part = this.#collections.get(name) ?? { last, items: [], separate: 0 };
-      this.#collections.set(name, part);
+      const part = this.#collections.getOrInsert(name, { last, items: [], separate: 0 });
       if (cleared) part.cleared ??= age;
     }
   }
