@@ -169,6 +169,8 @@ export const LIMITS = {
   dataCheckIntervalMs: 7 * 24 * 3_600_000,
   /** The lowest value that may be configured for the time between two data checks. */
   dataCheckIntervalMsMin: 1_000,
+  /** How long a data check waits for `verifyData` of a custom state machine. */
+  verifyDataMs: 6 * 3_600_000,
   /** Rate at which a data check reads from disk: the periodic check, the check after a crash, or that of a scrub. */
   dataCheckBytesPerSecond: 100_000_000,
   /** Maximum size of the state of one replicated object. */

@@ -9,11 +9,20 @@
  * a time or an id takes it as a parameter. Keep rowids far below 2^63, where SQLite begins to choose them at random.
  */
 import { createHash } from "node:crypto";
+import { once } from "node:events";
 import { createReadStream } from "node:fs";
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import { backup, DatabaseSync, type StatementSync } from "node:sqlite";
-import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "drumline";
+import { Worker } from "node:worker_threads";
+import {
+  type OnDiskStateMachine,
+  OpError,
+  type Result,
+  type SmEntry,
+  type SnapshotSink,
+  type SnapshotSource,
+} from "drumline";
 
 export type SqlValue = string | number | bigint | Uint8Array | null;
 export type Row = Readonly<Record<string, SqlValue>>;
@@ -47,6 +56,14 @@ export const REFUSED = -1;
 /** Result codes of SQLite that depend only on the statement and the data: ERROR, TOOBIG, CONSTRAINT, MISMATCH, RANGE. */
 const SAME_EVERYWHERE = [1, 18, 19, 20, 25];
 const SQLITE_FULL = 13;
+/** CORRUPT and NOTADB. */
+const DAMAGED = [11, 26];
+
+/** Runs in a thread of its own, because it reads the whole file in one synchronous call. */
+const INTEGRITY_CHECK = `
+  const { parentPort, workerData } = process.getBuiltinModule("node:worker_threads");
+  const database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(workerData, { readOnly: true });
+  parentPort.postMessage(database.prepare("PRAGMA integrity_check(1)").get().integrity_check);`;
 
 export class SqlMachine implements OnDiskStateMachine {
   readonly #schema: Schema;
@@ -186,6 +203,16 @@ export class SqlMachine implements OnDiskStateMachine {
   close(): void {
     this.#reader.close();
     this.#writer.close();
+  }
+
+  /** SQLite has no checksums. It checks the structure of the file, and compares each table with its indexes. */
+  async verifyData(signal: AbortSignal): Promise<void> {
+    await using worker = new Worker(INTEGRITY_CHECK, { eval: true, workerData: this.#file });
+    const [verdict] = await once(worker, "message", { signal }).catch((error) => {
+      if (DAMAGED.includes(codeOf(error))) return [error.message];
+      throw error;
+    });
+    if (verdict !== "ok") throw new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#file}: ${verdict}`);
   }
 
   /** It reads all rows. A large database needs a hash that `update` keeps up to date. */

@@ -1,12 +1,11 @@
 /**
- * Verifies the checksums of a replica's newest snapshot. If the replica has one of Drumline's own on-disk state
- * machines, that state machine's store is verified too. The background check (periodic-data-check.ts) and scrubs use this
- * module. It runs no application code.
+ * Verifies the checksums of a replica's newest snapshot, and lets an on-disk state machine verify its own files. The
+ * background check (periodic-data-check.ts) and scrubs use this module.
  *
  * Invariant: a host reads one replica at a time.
  */
 import { type Counter, type Env, pause } from "../../shared/env/env.js";
-import { errorDetailOf, errorText } from "../../shared/errors.js";
+import { errorDetailOf, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import type { Index } from "../../shared/types/ids.js";
@@ -27,10 +26,13 @@ interface CheckedMachine {
    * Verifies the stored data. Rejects with DL_ERR_LOGDB_CORRUPT for damage. Other errors say nothing about the data.
    */
   [VERIFY_CHECKSUMS]?(signal: AbortSignal): Promise<void>;
+  /** The method of a custom state machine. It has a time limit, because the host cannot see whether it makes progress. */
+  readonly verifyData?: unknown;
 }
 
 const HEALTHY: DataCheckResult = { kind: "sound", problem: "" };
 const READING: DataCheckResult = { kind: "reading", problem: "" };
+const NO_METHOD: DataCheckResult = { kind: "unread", problem: "its state machine has no method verifyData" };
 
 /** Checks the stored data of replicas against its checksums, one replica at a time. */
 export class DataVerifier {
@@ -81,7 +83,10 @@ export class DataVerifier {
     const scrub = { index, verdict: READING };
     this.#scrubs.set(replica, scrub);
     void this.read(replica).then((verdict) => {
-      scrub.verdict = verdict;
+      // Only the operator is told of files that were not read. The background check would retry them forever.
+      const machine: CheckedMachine = rsm.machine ?? {};
+      const hasUnreadFiles = rsm.onDisk && (machine[VERIFY_CHECKSUMS] ?? machine.verifyData) === undefined;
+      scrub.verdict = verdict === HEALTHY && hasUnreadFiles ? NO_METHOD : verdict;
     });
     return READING;
   }
@@ -110,11 +115,23 @@ export class DataVerifier {
     try {
       if (!working) throw new Error("the replica is stopped");
       if (rsm.damage === undefined) await machine[VERIFY_CHECKSUMS]?.(this.#closed.signal);
+      if (rsm.damage === undefined && rsm.onDisk && machine.verifyData !== undefined) await this.#readCustomStore(rsm);
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
       rsm.noteDamage?.(error);
     }
     return rsm.damage && { kind: "damaged", problem: rsm.damage.what };
+  }
+
+  /** Stops waiting at the time limit, even if the method ignores its signal, so that other replicas are still checked. */
+  async #readCustomStore(rsm: Replica["rsm"]): Promise<void> {
+    const ended = new AbortController();
+    const signal = AbortSignal.any([ended.signal, this.#closed.signal]);
+    const expire = async (): Promise<never> => {
+      await pause(this.#env.timers, LIMITS.verifyDataMs, signal);
+      throw new OpError("DL_ERR_TIMEOUT", `verifyData has not ended within ${LIMITS.verifyDataMs} ms`);
+    };
+    await Promise.race([rsm.verifyData?.(signal), expire()]).finally(() => ended.abort());
   }
 
   async #readSnapshot({ snapshotter, config }: Replica): Promise<DataCheckResult | undefined> {

@@ -185,6 +185,10 @@ export class StateMachineTestDriver {
     if (this.machine.kind === "onDisk") await this.machine.machine.sync();
   }
 
+  async verifyData(): Promise<void> {
+    if (this.machine.kind === "onDisk") await this.machine.machine.verifyData?.(new AbortController().signal);
+  }
+
   async hash(): Promise<string | undefined> {
     return this.machine.machine.getHash?.();
   }

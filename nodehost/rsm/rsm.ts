@@ -73,6 +73,7 @@ export class Rsm implements ReplicaStateMachine {
   readonly #jobs = new ReplicaJobs();
   #saving: ReplicaJob | undefined;
   #streaming: ReplicaJob | undefined;
+  #verifying: ReplicaJob | undefined;
   #restoring = false;
   /** True if the restore in progress has found the disk full. */
   #isRestoreDiskFull = false;
@@ -181,6 +182,23 @@ export class Rsm implements ReplicaStateMachine {
     return this.damage;
   }
 
+  async verifyData(signal: AbortSignal): Promise<void> {
+    const { kind, machine } = this.#options.machine;
+    this.#refuseIfDown();
+    if (this.#restoring) throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot is being restored");
+    if (this.#verifying !== undefined) throw new OpError("DL_ERR_SYSTEM_BUSY", "the last verifyData has not ended");
+    await this.#jobs.run(signal, async (job) => {
+      this.#verifying = job;
+      try {
+        if (kind === "onDisk") await this.#call("verifyData", () => machine.verifyData?.(job.signal), job.signal);
+        // A method that merely returns at the abort has not read everything.
+        job.signal.throwIfAborted();
+      } finally {
+        this.#verifying = undefined;
+      }
+    });
+  }
+
   #hasOtherVoter(): boolean {
     const { voters } = this.membership;
     return voters.size > (voters.has(this.#options.replicaId) ? 1 : 0);
@@ -286,9 +304,10 @@ export class Rsm implements ReplicaStateMachine {
     await this.#jobs.run(signal, async (job) => {
       const release = this.#jobs.hold();
       try {
-        // A save or a stream of the state that is about to be replaced is useless.
+        // A save, a stream or a check of the state that is about to be replaced is useless.
         await this.#saving?.abort();
         await this.#streaming?.abort();
+        await this.#verifying?.abort();
         await this.#settled();
         await this.#disk?.settled();
         this.#refuseIfDown();

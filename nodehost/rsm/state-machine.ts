@@ -224,6 +224,13 @@ export interface OnDiskStateMachine {
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void>;
   /** Last call, once, even when `open` failed: releases all resources. Need not make anything durable. */
   close(): void | Promise<void>;
+  /**
+   * Checks the state machine's files, for a scrub and for the weekly check. Throws an OpError with the code
+   * DL_ERR_LOGDB_CORRUPT if they are damaged; the replica is then replaced. Any other error means that the check could not
+   * finish. Updates, reads and snapshots continue meanwhile, so do not block the event loop. Stop when `signal` aborts,
+   * because `recoverFromSnapshot` and `close` wait for this call.
+   */
+  verifyData?(signal: AbortSignal): void | Promise<void>;
   /** As in StateMachine. May be called at any index. */
   getHash?(): string | Promise<string>;
   /** As in StateMachine. */

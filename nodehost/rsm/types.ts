@@ -201,6 +201,8 @@ export interface ReplicaStateMachine {
   readonly isHalted?: boolean;
   /** Records damage that a check has found. Absent on a witness. */
   noteDamage?(error: OpError): void;
+  /** Runs `verifyData` of an on-disk state machine, until it ends or a restore or `close` aborts it. */
+  verifyData?(signal: AbortSignal): Promise<void>;
   /** Total size of the entries enqueued since the replica was started. `queries` counts the queries since then. */
   readonly enqueuedBytes: number;
   readonly queries: number;

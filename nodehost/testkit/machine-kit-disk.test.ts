@@ -187,3 +187,12 @@ test("finds recovery that keeps old state, views that change, and an invented in
   await found(Late, /point-in-time/);
   await found(Nowhere, /determinism: open returned 1, expected 0/);
 });
+
+test("finds a verifyData that takes intact data for damaged", async () => {
+  class Suspicious extends Notes {
+    verifyData(): void {
+      if (this.index > 0) throw new Error("torn record");
+    }
+  }
+  await found(Suspicious, /restart: closed after sync: .*torn record/);
+});

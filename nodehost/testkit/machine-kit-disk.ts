@@ -4,6 +4,7 @@
  * - Synced state survives a restart and a crash.
  * - After a crash during a recovery from a snapshot, the state machine either has the snapshot's whole state, or opens
  *   at a lower index and can be recovered again.
+ * - `verifyData` finds no damage in what a restart or a crash leaves, and changes nothing.
  *
  * After each restart or crash, the state is compared with that of a reference state machine, which applied the same
  * entries one by one. Then the remaining commands are applied, and their results and the final hash must equal those of
@@ -143,6 +144,7 @@ export class OnDiskMachineCheck {
   ): Promise<void> {
     const { where, place, range } = found;
     const { machine, index } = await this.#parts.open(place, range);
+    await machine.verifyData();
     await this.#compare(check, where, { machine, at: index });
     const { commands, report } = this.#parts;
     const results = await machine.apply(index, commands.length, 3);

@@ -59,7 +59,7 @@ export class MachineProxy {
   readonly #thread: StateMachineThread;
   readonly #machine: number;
   #prepared = NOTHING_PREPARED;
-  #hasHash = false;
+  #optionalMethods: readonly unknown[] = [];
   #lookups = 0;
 
   private constructor(thread: StateMachineThread) {
@@ -78,7 +78,7 @@ export class MachineProxy {
     const remote = new MachineProxy(threads.choose());
     try {
       const { value } = await remote.#thread.call({ machine: remote.#machine, to: "create", ...replica });
-      remote.#hasHash = value === true;
+      remote.#optionalMethods = Array.isArray(value) ? value : [];
       return remote;
     } catch (error) {
       await remote.#thread.leave(remote.#machine);
@@ -100,11 +100,13 @@ export class MachineProxy {
   }
 
   onDisk(): OnDiskStateMachine {
+    const verifyData = async (signal: AbortSignal): Promise<void> => void (await this.#ask("verify", signal));
     return {
       ...this.#common(),
       ...this.#preparing(),
       open: async (signal) => Number((await this.#ask("open", signal)).value),
       sync: async () => void (await this.#ask("sync")),
+      ...(this.#optionalMethods.includes("verifyData") && { verifyData }),
     };
   }
 
@@ -120,7 +122,7 @@ export class MachineProxy {
       recoverFromSnapshot: (source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[] = []) =>
         this.#recover(source, signal, files),
       close: () => this.#close(),
-      ...(this.#hasHash ? { getHash } : {}),
+      ...(this.#optionalMethods.includes("getHash") && { getHash }),
     };
   }
 
@@ -136,7 +138,7 @@ export class MachineProxy {
     };
   }
 
-  #ask(to: "open" | "sync" | "hash" | "close", signal?: AbortSignal): Promise<Answer> {
+  #ask(to: "open" | "sync" | "hash" | "verify" | "close", signal?: AbortSignal): Promise<Answer> {
     return this.#thread.call({ machine: this.#machine, to }, signal);
   }
 

@@ -46,8 +46,9 @@ export class MachineRunner {
     this.#batchMax = this.#takesBatches ? BATCH_ENTRIES_MAX : 1;
   }
 
-  get hasHash(): boolean {
-    return this.#deps.machine.machine.getHash !== undefined;
+  /** The names of the optional methods that the state machine has, and that the host calls through the proxy. */
+  get optionalMethods(): readonly string[] {
+    return ["getHash", "verifyData"].filter((name) => Reflect.get(this.#deps.machine.machine, name) !== undefined);
   }
 
   /**
@@ -79,6 +80,9 @@ export class MachineRunner {
         return {};
       case "hash":
         return { value: await machine.getHash?.() };
+      case "verify":
+        if (kind === "onDisk") await machine.verifyData?.(signal);
+        return {};
       case "close":
         await machine.close();
         return {};

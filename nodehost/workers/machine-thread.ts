@@ -63,7 +63,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
       },
     });
     machines.set(id, machine);
-    return { value: machine.hasHash };
+    return { value: machine.optionalMethods };
   };
   const serve = (request: StateMachineRequest, signal: AbortSignal): Promise<Answer> => {
     if (request.to === "create") return create(request);

@@ -41,7 +41,7 @@ export type StateMachineRequest = { readonly machine: number; readonly bytes?: U
       readonly replicaId: number;
       readonly place: MachinePlace;
     }
-  | { readonly to: "open" | "sync" | "hash" | "close" }
+  | { readonly to: "open" | "sync" | "hash" | "verify" | "close" }
   | { readonly to: "update"; readonly bytes: Uint8Array }
   | { readonly to: "lookup"; readonly query: unknown }
   | { readonly to: "prepare"; readonly prepared: number }

@@ -1,6 +1,8 @@
 /** The state machine of the example `sql`. examples.long.test.ts and sql-service.long.test.ts run the example itself. */
 
 import assert from "node:assert/strict";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { type TestContext, test } from "node:test";
 import { app } from "../../examples/sql/app.js";
@@ -263,4 +265,17 @@ test("a full database throws ENOSPC instead of a result, because other replicas 
   assert.throws(() => machine.update([{ index: 1, cmd: callOf("add", "x".repeat(100_000)) }]), { code: "ENOSPC" });
   machine.close();
   assert.equal(await machine.open(), 0);
+});
+
+test("verifyData passes an intact database, and finds a zeroed page", async (t) => {
+  const directory = await tempDir();
+  const { signal } = new AbortController();
+  const first = await openMachine(t, LIBRARY, directory);
+  first.apply(...Array.from({ length: 500 }, (_, id) => JSON.stringify(["addBook", id, "shelf".repeat(20), 1])));
+  await first.machine.verifyData(signal);
+  first.machine.close();
+  const { machine } = await openMachine(t, LIBRARY, directory);
+  await using file = await open(join(directory, "data.db"), "r+");
+  await file.write(Buffer.alloc(4_096), 0, 4_096, 8 * 4_096);
+  await assert.rejects(machine.verifyData(signal), { code: "DL_ERR_LOGDB_CORRUPT", message: /data\.db/ });
 });

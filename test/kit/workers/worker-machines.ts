@@ -113,6 +113,10 @@ export const create = (): StateMachine => new ListMachine();
 export const createBulk = (): ConcurrentStateMachine => new BulkMachine();
 export const createKv = kvApp().create;
 export const createKvDisk = kvDiskApp().create;
+export const createDamagedKvDisk: typeof createKvDisk = async (...args) =>
+  Object.assign(await createKvDisk(...args), {
+    verifyData: () => Promise.reject(new OpError("DL_ERR_LOGDB_CORRUPT", "record 7 is bad")),
+  });
 export const createNothing = (): object => ({ update: () => [] });
 export const createNever = (): StateMachine => {
   throw new Error("no licence");
