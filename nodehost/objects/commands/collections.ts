@@ -89,7 +89,9 @@ class OpenCollection implements Collection {
     const what = this.#begin("set", true);
     const encoded = encodeRowKey(key, `the key of ${what}`);
     if (this.#isFollowed()) this.#checkReachesReaders(key, encoded, what);
-    this.#put(encoded, this.#encoded(value, what));
+    const row = this.#encoded(value, what);
+    this.#put(encoded, row);
+    this.#owner.fetched?.onSet(this.#name, encoded, row, value);
   }
 
   append(value: unknown): number {

@@ -1,4 +1,5 @@
 /** Watches, through proxies, whether a command reads what it has changed in the copies of rows (fetched-rows.ts). */
+import { isDeepStrictEqual } from "node:util";
 import { isMap, isPlain, isSet } from "../../../shared/objects/value-kinds.js";
 
 /**
@@ -8,6 +9,8 @@ import { isMap, isPlain, isSet } from "../../../shared/objects/value-kinds.js";
 const MUTATORS: ReadonlySet<unknown> = new Set(
   "push unshift splice sort reverse fill copyWithin set add delete clear".split(" "),
 );
+
+const EMPTY_VALUES: readonly unknown[] = [null, false, 0, 0n, "", [], {}, new Map(), new Set()];
 
 /** Records the edits of some values, and whether any edit is read. Edits of a Date or a byte array are not seen. */
 export class EditWatcher {
@@ -19,6 +22,7 @@ export class EditWatcher {
   /** The edited keys of each container. Only those of a plain object are told apart. */
   readonly #edits = new Map<object, Set<unknown>>();
   readonly #proxies = new Map<unknown, object>();
+  #lastRead: readonly unknown[] = [];
 
   watch(value: unknown, root: object): unknown {
     if (!isPlain(value) && !Array.isArray(value) && !isMap(value) && !isSet(value)) return value;
@@ -27,10 +31,28 @@ export class EditWatcher {
       has: (target, key) => Reflect.has(this.#read(target, key), key),
       ownKeys: (target) => Reflect.ownKeys(this.#read(target)),
       getOwnPropertyDescriptor: (target, key) => Reflect.getOwnPropertyDescriptor(this.#read(target, key), key),
-      set: (target, key, item) => Reflect.set(this.#edit(target, key, root, item), key, item),
+      set: (target, key, item) => {
+        if (!this.#fillsInDefault(target, key, item)) this.#edit(target, key, root, item);
+        return Reflect.set(target, key, item);
+      },
       deleteProperty: (target, key) => Reflect.deleteProperty(this.#edit(target, key, root), key),
     };
     return this.#proxies.getOrInsertComputed(value, () => new Proxy(value, handler));
+  }
+
+  /** True for `row.tags ??= []`, which says nothing that a later `get` would miss. */
+  #fillsInDefault(target: object, key: string | symbol, item: unknown): boolean {
+    const [readTarget, readKey] = this.#lastRead;
+    const wasFoundAbsent = readTarget === target && readKey === key && (Reflect.get(target, key) ?? null) === null;
+    return wasFoundAbsent && EMPTY_VALUES.some((empty) => isDeepStrictEqual(item, empty));
+  }
+
+  /** Forgets the edits so far, because they have been stored. */
+  clear(): void {
+    this.isEditRead = false;
+    this.editedRoots.clear();
+    this.assigned.length = 0;
+    this.#edits.clear();
   }
 
   #get(target: object, key: string | symbol, root: object): unknown {
@@ -59,6 +81,7 @@ export class EditWatcher {
   }
 
   #read(target: object, key?: string | symbol): object {
+    this.#lastRead = [target, key];
     const keys = this.#edits.get(target);
     this.isEditRead ||= keys !== undefined && (key === undefined || keys.has(key) || !isPlain(target));
     return target;

@@ -21,8 +21,12 @@ const CHECKED_MAX = { rows: 64, bytes: 256 * 1024 };
 interface FetchedRow {
   readonly collection: string;
   readonly key: string;
-  readonly bytes: Uint8Array;
+  /** The row as it was fetched, or as this copy was last stored. `writes` is the number of the run's writes until then. */
+  bytes: Uint8Array;
+  writes: number;
   readonly value: unknown;
+  /** `value`, or its proxy in a watched run. */
+  given: unknown;
   /** The same for all rows of one `list`. A command may edit them all, and then use only some. */
   readonly call: number;
 }
@@ -30,8 +34,8 @@ interface FetchedRow {
 /** The rows that one run of a command has fetched and written. */
 export class FetchedRows {
   readonly #fetched: FetchedRow[] = [];
-  /** `after` is the number of rows that were fetched before the write. A write without a key clears the collection. */
-  readonly #written: { collection: string; key: string | undefined; row: string; after: number }[] = [];
+  /** `at` is the position in this list. A write without a key clears the collection. */
+  readonly #written: { collection: string; key: string | undefined; row: string; at: number }[] = [];
   /** The watchers by call. Undefined in the run that counts. */
   readonly #watchers: Map<number, EditWatcher> | undefined;
   #bytes = 0;
@@ -50,14 +54,33 @@ export class FetchedRows {
   add(collection: string, key: string, bytes: Uint8Array, value: unknown): unknown {
     const isFull = this.#fetched.length === CHECKED_MAX.rows || this.#bytes > CHECKED_MAX.bytes;
     if (isFull || typeof value !== "object") return value;
-    const row = { collection, key, bytes, value, call: this.#call };
+    const row = {
+      collection,
+      key,
+      bytes,
+      writes: this.#written.length,
+      value,
+      given: value as unknown,
+      call: this.#call,
+    };
     this.#bytes += bytes.length;
     this.#fetched.push(row);
-    return this.#watchers?.getOrInsertComputed(row.call, () => new EditWatcher()).watch(value, row) ?? value;
+    row.given = this.#watchers?.getOrInsertComputed(row.call, () => new EditWatcher()).watch(value, row) ?? value;
+    return row.given;
   }
 
   onWrite(collection: string, key: string | undefined, row: string): void {
-    if (this.#fetched.length > 0) this.#written.push({ collection, key, row, after: this.#fetched.length });
+    if (this.#fetched.length > 0) this.#written.push({ collection, key, row, at: this.#written.length });
+  }
+
+  /** Called after the write of a `set`. If that has stored a fetched copy, further edits of the copy need another `set`. */
+  onSet(collection: string, key: string, row: string, value: unknown): void {
+    const stored = this.#fetched.findLast((one) => one.given === value);
+    if (stored?.key !== key || stored.collection !== collection) return;
+    if (this.#fetched.some((other) => other.call === stored.call && other !== stored)) return;
+    stored.bytes = bytesOfRow(row);
+    stored.writes = this.#written.length;
+    this.#watchers?.get(stored.call)?.clear();
   }
 
   /** True if the run has edited a row, and has neither written its key nor passed on the whole edited value. */
@@ -95,9 +118,9 @@ export class FetchedRows {
     if (written.length === 0) return this.#fetched;
     // Most commands write one row, for which building a Map would cost more than the rest of the check.
     const byKey = written.length > 1 ? Map.groupBy(written, ({ key }) => key) : undefined;
-    return this.#fetched.filter(({ collection, key }, at) => {
+    return this.#fetched.filter(({ collection, key, writes: before }) => {
       const writes = byKey === undefined ? written : [...(byKey.get(key) ?? []), ...(byKey.get(undefined) ?? [])];
-      return !writes.some((one) => one.after > at && one.collection === collection && (one.key ?? key) === key);
+      return !writes.some((one) => one.at >= before && one.collection === collection && (one.key ?? key) === key);
     });
   }
 
