@@ -284,3 +284,8 @@ test("observing leaves the built-in objects as they were, and ends a wait for th
   assert.deepEqual(sources.runWithIntl(wait, 86_400_000), { value: true, hasRead: true });
   assert.deepEqual(builtIns(), before);
 });
+
+test("a rare result of getRandomValues counts as made up, although two runs agree", () => {
+  const isRare = (): boolean => crypto.getRandomValues(new Uint32Array(1))[0] === 0;
+  assert.deepEqual(new SourceObserver().run(isRare).hasRead, true);
+});

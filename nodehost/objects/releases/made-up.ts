@@ -1,6 +1,6 @@
 /**
- * Observes whether a synchronous function of the application reads the clock or `Math.random`. For the time of the call,
- * those functions are replaced (docs/reference/patches.md). Other sources, such as `crypto` or a reference to `Date.now`
+ * Observes whether a synchronous function of the application reads the clock, `Math.random` or `getRandomValues`. For the
+ * time of the call, those are replaced (docs/reference/patches.md). Other sources, such as `node:crypto` or a reference to `Date.now`
  * that a module has kept, show only when a second run gives another result.
  *
  * Invariants:
@@ -83,6 +83,7 @@ export class SourceObserver {
     });
     const [RealDate, realNow, realRandom] = [Date, Date.now, Math.random];
     const { formatToParts } = Intl.DateTimeFormat.prototype;
+    const { getRandomValues } = Crypto.prototype;
     const now = (): number => realNow.call(RealDate) - this.#shift();
     const ObservedDate = new Proxy(RealDate, {
       apply: () => new RealDate(now()).toString(),
@@ -101,6 +102,10 @@ export class SourceObserver {
       replace(Math, "random", () => {
         const value = realRandom();
         return this.#shift() === 0 || (value > 0.25 && value < 0.75) ? value : Math.round(value) * (1 - Number.EPSILON);
+      }),
+      replace(Crypto.prototype, "getRandomValues", (...args: unknown[]) => {
+        this.#reads += 1;
+        return Reflect.apply(getRandomValues, crypto, args);
       }),
       replace(Intl.DateTimeFormat.prototype, "formatToParts", function (this: unknown, date: unknown = now()) {
         return Reflect.apply(formatToParts, this, [date]);
