@@ -21,6 +21,8 @@ const DATA_MARKERS = ["serve.json", "host.json", "instances"];
 
 /** Returns the value of a setting in a file that lies in `folder`, with its paths resolved. */
 export function resolveSettingPaths(key: string, value: unknown, folder: string): unknown {
+  // The schema accepts only an absolute path for this setting.
+  if (key === "backupDir") return isRelativeDirectory(value) ? resolve(folder, value) : value;
   if (resolve(folder) === resolve()) return value;
   if (key === "apps") {
     const apps: unknown = typeof value === "string" ? splitCommaList(value) : value;
@@ -30,9 +32,14 @@ export function resolveSettingPaths(key: string, value: unknown, folder: string)
   }
   if (typeof value !== "string") return value;
   if (INPUTS.has(key)) return locateInput(value, folder);
-  // A path such as ~/data stays as it is, so that it is recognized as a mistake.
-  const isRelative = DIRECTORIES.has(key) && !isAbsolute(value) && findUnexpandedPath(value) === undefined;
-  return isRelative && value.trim() !== "" ? join(folder, value) : value;
+  return DIRECTORIES.has(key) && isRelativeDirectory(value) ? join(folder, value) : value;
+}
+
+/** A path such as ~/data stays as it is, so that it is recognized as a mistake. */
+function isRelativeDirectory(value: unknown): value is string {
+  return (
+    typeof value === "string" && value.trim() !== "" && !isAbsolute(value) && findUnexpandedPath(value) === undefined
+  );
 }
 
 /** An input that is not beside the file may be in the working directory. A wrong guess fails, and creates nothing. */

@@ -61,7 +61,7 @@ test("paths in a configuration are relative to the file, and only inputs fall ba
   const path = join(folder, "drumline.yaml");
   // package.json and LICENSE exist in the working directory of the tests.
   const inputs = "tlsCa: LICENSE\ntlsCert: package.json\ntlsKey: /etc/host.key\nnatsCa: missing.crt\n";
-  writeFileSync(path, `${inputs}data: ./data\nwalDir: wal\nplanner: app.js\napps: kv, app.js\n`);
+  writeFileSync(path, `${inputs}data: ./data\nwalDir: wal\nbackupDir: ./backups\nplanner: app.js\napps: kv, app.js\n`);
   for (const name of ["package.json", "app.js", "kv"]) writeFileSync(join(folder, name), "");
   const expected = {
     tlsCa: "LICENSE",
@@ -70,6 +70,7 @@ test("paths in a configuration are relative to the file, and only inputs fall ba
     natsCa: "missing.crt",
     data: join(folder, "data"),
     walDir: join(folder, "wal"),
+    backupDir: join(folder, "backups"),
     planner: join(folder, "app.js"),
     apps: ["kv", join(folder, "app.js")],
   };
@@ -132,7 +133,7 @@ test("the command line reads the masters as the processes do, and refuses invali
   assert.throws(() => asked(latin1), { code: "DL_ERR_INVALID_CONFIG", message: /drumline\.yaml is not UTF-8/ });
   const notes: string[] = [];
   assert.deepEqual(asked("data: x\n", notes), ["127.0.0.1:7401"]);
-  assert.match(notes.join(), /no masters in the configuration file: asking 127\.0\.0\.1:7401/);
+  assert.match(notes.join(), /no masters in the configuration file, and the data directory .*x does not exist: asking 127\.0\.0\.1:7401/);
   writeFileSync(join(folder, "serve.json"), '{"mode":"single"}');
   const stopped = { code: "DL_ERR_UNREACHABLE", message: /no deployment of one process runs/ };
   assert.throws(() => asked(`data: ${folder}\n`), stopped, "the default address may be another deployment's");

@@ -33,7 +33,9 @@ export function resolveMasterApiAddresses(
   const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
   if (listed === undefined && typeof data === "string" && existsSync(join(data, "serve.json")))
     return mastersOfDirectory(data, configPath);
-  if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
+  const lack = typeof data === "string" && !existsSync(data) ? `, and the data directory ${data} does not exist` : "";
+  if (listed === undefined && entries.size > 0)
+    note(`no masters in the configuration file${lack}: asking ${DEFAULT_MASTER}`);
   return listed ?? [DEFAULT_MASTER];
 }
 
