@@ -311,7 +311,7 @@ test("an export is streamed and uploaded; only the chosen data set imports it, a
 });
 
 test("Ping names the deployment; WatchRegistry begins with the host's own knowledge, which is empty without masters", async () => {
-  assert.deepEqual(await call("Ping", {}), { deploymentId: 1 });
+  assert.deepEqual(await call("Ping", {}), { deploymentId: 1, ancestry: { ancestors: [], foundingId: 0 } });
   const { path: at, requestSerialize, responseDeserialize } = method("WatchRegistry");
   const stream = client.makeServerStreamRequest(at, requestSerialize, responseDeserialize, {});
   stream.on("error", () => {});

@@ -575,7 +575,7 @@ function goOnAlone(
   if (shard === undefined || replica === undefined) return "DL_ERR_SHARD_NOT_FOUND";
   const m = shard.membership;
   const target = memberAddressOf(m, replicaId);
-  const moved = logEnd.index !== replica.match || logEnd.term !== shard.term || lineage !== m.lineage;
+  const moved = logEnd.index !== replica.match || logEnd.term !== shard.term || lineage < m.lineage;
   if (moved || target === undefined) return "DL_ERR_FENCED";
   const others = [...membersOf(m)].map(([id]) => id).filter((id) => id !== replicaId);
   const alone = { voters: new Map([[replicaId, target]]), nonVotings: new Map(), witnesses: new Map() };
