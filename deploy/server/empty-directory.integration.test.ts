@@ -108,6 +108,7 @@ test("beside old backups a new deployment refuses calls until it is restored, an
   const restarted = await site.start();
   await assert.rejects(restarted.object(Account, "ann").deposit(5), AWAITS_RESTORE);
   await assert.rejects(restarted.object(Account, "ann").balance(), AWAITS_RESTORE);
+  await assert.rejects(site.run("backup", "create"), { message: AWAITS_RESTORE.message });
   await site.expectRefused();
   await site.run("restore", "--from", first, "--everything", "--yes");
   await site.expectBalance(100);

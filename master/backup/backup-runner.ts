@@ -7,6 +7,7 @@ import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
+import { AWAITS_RESTORE_TEXT } from "../../shared/types/deployment.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
@@ -115,6 +116,8 @@ export class BackupRunner {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `keep has no effect on a backup of ${only.text}: leave it out`);
     }
     const { env, store, peers } = this.#parts;
+    // An empty backup would pass for the newest one, and retention could remove those that have the data.
+    if (store.view().ancestry.awaitsRestore) throw new OpError("DL_ERR_ACCESS_LIMIT", AWAITS_RESTORE_TEXT);
     const base = path.join(directory, String(store.host.identity.deploymentId));
     const elsewhere = isBackupDir === true && !mastersOnly ? () => runsElsewhere(peers, env.logger) : undefined;
     const isExempt = (stored: string): Promise<boolean> => isIrreplaceableBackup(env, stored, store.view());
