@@ -53,10 +53,9 @@ export class MasterPeers {
     try {
       if (!reachable || this.#isClosed) throw new OpError("DL_ERR_UNREACHABLE", apiAddress);
       this.#access ??= Access.of(this.#credentials);
-      const link = this.#links.getOrInsertComputed(
-        apiAddress,
-        () => new HostCallSender(new MonitoredHostConnection(apiAddress, this.#access)),
-      );
+      const link =
+        this.#links.get(apiAddress) ?? new HostCallSender(new MonitoredHostConnection(apiAddress, this.#access));
+      this.#links.set(apiAddress, link);
       return { master, reply: await link.call(method, request, createCallTimeLimits(TIMEOUT_MS)) };
     } catch (error) {
       return { master, error };

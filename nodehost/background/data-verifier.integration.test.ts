@@ -10,7 +10,7 @@ import { VERIFY_CHECKSUMS } from "../../shared/types/storage.js";
 import { filesBelow, flipBitIn } from "../../test/kit/flip-bit.js";
 import { Hosts, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { kvDiskApp } from "../apps/kv-disk/kv-disk-machine.js";
+import { KvDiskMachine, kvDiskApp } from "../apps/kv-disk/kv-disk-machine.js";
 import { type App, type OnDiskStateMachineFactory, workerMachine } from "../index.js";
 
 const OFTEN = { dataCheckIntervalMs: 1_000 };
@@ -73,8 +73,8 @@ test("a scrub triggers one check of the data per mark, and none without a mark",
 /** Returns the factory of a custom state machine: `kv-disk` without its own check, and with these methods. */
 const custom =
   (methods: object): OnDiskStateMachineFactory =>
-  async (...args) =>
-    Object.assign(await kvDiskApp().create(...args), { [VERIFY_CHECKSUMS]: undefined }, methods);
+  (_shardId, _replicaId, place) =>
+    Object.assign(new KvDiskMachine(place.dataDir), { [VERIFY_CHECKSUMS]: undefined }, methods);
 
 async function startCustom(t: TestContext, create: OnDiskStateMachineFactory, options = {}) {
   const hosts = await Hosts.open(t, 1, { apiAddress: "127.0.0.1:0", ...options });

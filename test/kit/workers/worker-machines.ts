@@ -6,8 +6,10 @@
  */
 import { threadId } from "node:worker_threads";
 import { kvApp, kvDiskApp } from "../../../nodehost/apps/index.js";
+import { KvDiskMachine } from "../../../nodehost/apps/kv-disk/kv-disk-machine.js";
 import type {
   ConcurrentStateMachine,
+  MachinePlace,
   Result,
   SmEntry,
   SnapshotSink,
@@ -113,8 +115,8 @@ export const create = (): StateMachine => new ListMachine();
 export const createBulk = (): ConcurrentStateMachine => new BulkMachine();
 export const createKv = kvApp().create;
 export const createKvDisk = kvDiskApp().create;
-export const createDamagedKvDisk: typeof createKvDisk = async (...args) =>
-  Object.assign(await createKvDisk(...args), {
+export const createDamagedKvDisk = (_shardId: number, _replicaId: number, place: MachinePlace) =>
+  Object.assign(new KvDiskMachine(place.dataDir), {
     verifyData: () => Promise.reject(new OpError("DL_ERR_LOGDB_CORRUPT", "record 7 is bad")),
   });
 export const createNothing = (): object => ({ update: () => [] });
