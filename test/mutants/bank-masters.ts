@@ -310,8 +310,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "stalled-restart-costs-quorum",
     file: "master/plan/repair/stalled.ts",
-    find: "(m) => m.live && m !== member",
-    replace: "(m) => m.live",
+    find: "(m) => m.supportsQuorum && m !== member",
+    replace: "(m) => m.supportsQuorum",
     invariant: "a stalled replica that the quorum needs is restarted (M12)",
     tests: ["test/sim/system/unhealthy-host.integration.test.ts"],
   },

@@ -316,15 +316,6 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     tests: ["nodehost/objects/drafts/draft-programs.test.ts"],
   },
   {
-    id: "object-changes-by-key-below-level",
-    file: "nodehost/objects/drafts/draft.ts",
-    find: 'shardSupports(level, "changesByKey")',
-    replace: 'shardSupports(level + 1, "changesByKey")',
-    invariant: "a host of the previous release gets an entry that it cannot apply",
-    quick: true,
-    tests: ["nodehost/objects/state/formats/patch-state.integration.test.ts"],
-  },
-  {
     id: "backup-ignores-broken-hold",
     file: "master/backup/keyspace-cut.ts",
     find: "([, lasted]) => !lasted",

@@ -645,7 +645,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "watch-from-old-state",
     file: "nodehost/api/requests/state-watches.ts",
-    find: "      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));\n",
+    find: "      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, options));\n",
     replace: "",
     invariant: "a watch begins with old state, so a reader that changes the replica goes back in time",
     seed: ["hosts", 1],
