@@ -12,7 +12,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject, type ObjectDefinition, Refusal } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { encodeVersionAnnouncementEntry } from "../state/formats/entry.js";
-import { SourceObserver } from "./made-up.js";
+import { MigrationObserver, SourceObserver } from "./made-up.js";
 
 test("an assignment creates the object, even if it assigns the initial value", async () => {
   const Profile = defineObject("profile", {
@@ -288,4 +288,12 @@ test("observing leaves the built-in objects as they were, and ends a wait for th
 test("a rare result of getRandomValues counts as made up, although two runs agree", () => {
   const isRare = (): boolean => crypto.getRandomValues(new Uint32Array(1))[0] === 0;
   assert.deepEqual(new SourceObserver().run(isRare).hasRead, true);
+});
+
+test("an unobserved source that rarely changes the result makes all results count as made up", (t) => {
+  t.mock.method(performance, "now", () => 0);
+  let runs = 0;
+  const observer = new MigrationObserver();
+  const judge = () => observer.run(1, () => ++runs % 50 === 0).isMadeUp;
+  assert.deepEqual(Array.from({ length: 20 }, judge), Array(20).fill(true));
 });

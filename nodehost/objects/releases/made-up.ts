@@ -11,6 +11,9 @@ import { isDeepStrictEqual } from "node:util";
 
 /** A value that picks one of two results at random passes as constant once in 2^32 tries. */
 export const SAMPLES = 32;
+/** A first value gets up to this many further runs within `FIRST_MS`, to reveal a rare result of an unobserved source. */
+const FIRST_SAMPLES = 4_096;
+const FIRST_MS = 20;
 /** After this many reads in one run the clock is right again, because code may loop until the clock has caught up. */
 const SHIFTED_READS_MAX = 100;
 
@@ -123,8 +126,8 @@ export class MigrationObserver {
   /** Once a result was made up, all are judged with more care, because two equal runs may be a coin toss. */
   #hasMadeUp = false;
   /**
-   * True if a first value has varied without a read that was observed. The source may be a clock, which hardly moves
-   * between two runs, so all results count as made up.
+   * True if a value has varied without a read that was observed. The source may be a clock, which hardly moves between
+   * two runs, or a coin that usually falls on one side. So all results count as made up.
    */
   #variesUnseen = false;
 
@@ -135,14 +138,16 @@ export class MigrationObserver {
     const { value, hasRead } = isCareful ? this.#sources.runWithIntl(migrate) : this.#sources.run(migrate);
     this.#met.add(from);
     const differs = (): boolean => !isDeepStrictEqual(migrate(), value);
-    let isMadeUp = hasRead || this.#variesUnseen;
-    for (let left = isCareful ? SAMPLES : 1; left > 0 && !isMadeUp; left--) isMadeUp = differs();
-    if (isFirst && !hasRead) {
-      const settled = migrate();
+    const varies = (): boolean => {
+      for (let left = isCareful ? SAMPLES : 1; left > 0; left--) if (differs()) return true;
+      if (!isFirst) return false;
+      const endMs = performance.now() + FIRST_MS;
+      for (let left = FIRST_SAMPLES; left > 0 && performance.now() < endMs; left--) if (differs()) return true;
       awaitNextMillisecond();
-      this.#variesUnseen ||= !isDeepStrictEqual(migrate(), settled);
-      isMadeUp ||= this.#variesUnseen;
-    }
+      return differs();
+    };
+    this.#variesUnseen ||= !hasRead && varies();
+    const isMadeUp = hasRead || this.#variesUnseen;
     this.#hasMadeUp ||= isMadeUp;
     return { value, isMadeUp };
   }
