@@ -132,11 +132,9 @@ test("the command line reads the masters as the processes do, and refuses invali
   const latin1 = Buffer.from("data: /var/lib/Z\u00fcrich\n", "latin1");
   assert.throws(() => asked(latin1), { code: "DL_ERR_INVALID_CONFIG", message: /drumline\.yaml is not UTF-8/ });
   const notes: string[] = [];
-  assert.deepEqual(asked("data: x\n", notes), ["127.0.0.1:7401"]);
-  assert.match(
-    notes.join(),
-    /no masters in the configuration file, and the data directory .*x does not exist: asking 127\.0\.0\.1:7401/,
-  );
+  assert.throws(() => asked("data: x\n"), { code: "DL_ERR_UNREACHABLE", message: /directory .*x does not exist/ });
+  assert.deepEqual(asked("data: .\n", notes), ["127.0.0.1:7401"]);
+  assert.match(notes.join(), /no masters in the configuration file: asking 127\.0\.0\.1:7401/);
   writeFileSync(join(folder, "serve.json"), '{"mode":"single"}');
   const stopped = { code: "DL_ERR_UNREACHABLE", message: /no deployment of one process runs/ };
   assert.throws(() => asked(`data: ${folder}\n`), stopped, "the default address may be another deployment's");

@@ -20,7 +20,8 @@ const DEFAULT_MASTER = "127.0.0.1:7401";
  *
  * Falls back to the default address if neither `flag` nor the setting `masters` is given, and the setting `data`
  * names no directory of `serve` or `open`. The master at the default address may belong to another deployment on this
- * machine. So if there is a configuration file with other settings, the fallback also calls `note` with a warning.
+ * machine. So if there is a configuration file with other settings, the fallback also calls `note` with a warning. If
+ * `data` names a directory that is missing, no master of this configuration runs, so there is no fallback.
  */
 export function resolveMasterApiAddresses(
   flag: string | undefined,
@@ -33,9 +34,12 @@ export function resolveMasterApiAddresses(
   const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
   if (listed === undefined && typeof data === "string" && existsSync(join(data, "serve.json")))
     return mastersOfDirectory(data, configPath);
-  const lack = typeof data === "string" && !existsSync(data) ? `, and the data directory ${data} does not exist` : "";
-  if (listed === undefined && entries.size > 0)
-    note(`no masters in the configuration file${lack}: asking ${DEFAULT_MASTER}`);
+  if (listed === undefined && typeof data === "string" && !existsSync(data))
+    throw new OpError(
+      "DL_ERR_UNREACHABLE",
+      `the data directory ${data} does not exist: start its server, or pass --master`,
+    );
+  if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
   return listed ?? [DEFAULT_MASTER];
 }
 
