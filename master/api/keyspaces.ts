@@ -20,6 +20,7 @@ import {
   describeDefaultKeyspaceOnDelete,
   findReplacementThatSealed,
   findSplitThatRetiredShard,
+  hadAllSlots,
   isSplitOpen,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
@@ -435,8 +436,12 @@ async function checkExistingRanges(
   const check = async (shardId: ShardId, at: number): Promise<void> => {
     const shard = db.shards.get(shardId);
     // If shard 0 remembers the shard's slots, it checks the range itself.
-    if (shard === undefined || shard.tombstone || db.formerSlots.has(shardId)) return;
-    if (!appHoldsObjects(db, shard.spec.app)) return void unchecked.push(shardId);
+    const isSole = hadAllSlots(db, shardId);
+    if (shard === undefined || shard.tombstone || (db.formerSlots.has(shardId) && !isSole)) return;
+    if (!appHoldsObjects(db, shard.spec.app)) {
+      if (!isSole) return void unchecked.push(shardId);
+      throw invalidArgument(`shard ${shardId} would get other slots than in its deleted keyspace, where it had all`);
+    }
     let keys: readonly string[];
     try {
       keys = await master.backups.someKeys(shardId);

@@ -77,5 +77,6 @@ export { checkCommandFeatureLevel, isFeatureEnabled } from "./state/supports.js"
 export { changedKeys, compareByTableOrder, type ReadonlyTable } from "./state/table.js";
 export * from "./state/types.js";
 export { applyEncodedMasterCommand, applyMasterCommand } from "./update.js";
+export { hadAllSlots } from "./update-keyspaces.js";
 export { stepTargetOf } from "./update-operations.js";
 export { compareMembershipVersions, isSameShardSpec } from "./update-shards.js";

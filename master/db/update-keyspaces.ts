@@ -24,7 +24,7 @@ import {
 import { limitsOfKeyspaceShards, withLimits } from "./state/shard-limits.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import { findSplitThatRetiredShard, retiredShardsOf } from "./state/splits.js";
-import type { MasterState } from "./state/state.js";
+import type { MasterState, MasterStateView } from "./state/state.js";
 import { isFeatureEnabled } from "./state/supports.js";
 import { moveOperationToHistory } from "./update-operations.js";
 import { createShard, isSameShardSpec, tombstoneShard, updateSpec } from "./update-shards.js";
@@ -84,6 +84,15 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterComm
 }
 
 /**
+ * True if the shard was the only one of its deleted keyspace. Restoring a single shard of objects makes such a keyspace,
+ * so the shard's keys may lie in a narrower range. The API checks those keys.
+ */
+export function hadAllSlots(db: MasterStateView, shardId: ShardId): boolean {
+  const { firstSlot, lastSlot } = db.formerSlots.get(shardId) ?? {};
+  return firstSlot === 0 && lastSlot === KEYSPACE_SLOT_COUNT - 1 && isFeatureEnabled(db, "commandsOf12");
+}
+
+/**
  * Returns the slot ranges for a new keyspace. They have equal sizes, unless a shard would then lose its former slots. In
  * that case all shards keep their former slots, and the result is undefined if those do not cover every slot exactly
  * once, in order.
@@ -93,7 +102,7 @@ function rangesOf(state: MasterState, shardIds: readonly ShardId[]): SlotRange[]
   const equal = divideSlotsEvenly(shardIds);
   const fits = ({ shardId, firstSlot }: SlotRange, at: number): boolean => {
     const former = formerSlots.get(shardId);
-    if (former === undefined) return true;
+    if (former === undefined || hadAllSlots(state, shardId)) return true;
     const endSlot = equal[at + 1]?.firstSlot ?? KEYSPACE_SLOT_COUNT;
     return isFeatureEnabled(state, "commandsOf12") && former.firstSlot === firstSlot && former.lastSlot + 1 === endSlot;
   };

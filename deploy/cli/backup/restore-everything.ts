@@ -275,6 +275,9 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (wasOrdinary) await admin.backups.promote(name, name, reasonOptionOfFlags(flags));
     if (wasOrdinary && copy.holdsObjects && masters.keyspaces.get(name)?.growth?.wanted === "auto")
       await admin.changeKeyspace(name, { shards: "auto", ...reasonOptionOfFlags(flags) });
+    // A shard of a deleted keyspace has only a part of the objects, so it must neither serve calls nor run tasks.
+    if (copy.request.isKeyspace && masters.formerSlots.has(copy.original.shardIds[0] ?? 0))
+      await admin.deleteKeyspace(name, reasonOptionOfFlags(flags));
     if (output.json) output.object({ event: "restored", name, shardIds });
     else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
   }

@@ -88,3 +88,18 @@ test("lost shards can be restored from a backup made after their split, but not 
   await untilDelivered(main);
   await assertBalances(b, "main");
 });
+
+test("the shards of a deleted keyspace are restored without a keyspace, and can be joined again", async (t) => {
+  const b = await BackedUp.open(t, { shards: 2 });
+  await filled(b);
+  await b.ok("keyspace", "delete", "main", "--yes");
+  const from = await b.download();
+  const other = await BackedUp.open(t, {});
+  await other.ok("restore", "--from", from, "--everything", "--yes");
+  assert.deepEqual((await other.d.call(MASTER_SERVICE.listKeyspaces, {})).keyspaces, []);
+  const shardIds = (await other.d.allShards()).map(({ shardId }) => String(shardId));
+  const create = ["keyspace", "create", "main", "--app", "accounts", "--existing"];
+  assert.match((await other.run(...create, ...shardIds.toReversed())).err, /but has an object in slot/);
+  await other.ok(...create, ...shardIds);
+  await assertBalances(other, "main");
+});
