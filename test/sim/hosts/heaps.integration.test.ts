@@ -19,6 +19,8 @@ async function open(limitsKb: readonly number[], wrap = (app: App, _heap: SimHea
   const warnings = limitsKb.map((): string[] => []);
   const cluster: SimCluster = await SimCluster.open({
     hosts: limitsKb.length,
+    // With the simulator's tiny segments, a burst would fill the log before the heap.
+    segmentSizes: { firstBytes: 1 << 20, maxBytes: 4 << 20 },
     logger: (number) => {
       const logger = { ...silentLogger, warn: (_: object, text: string) => warnings[number]?.push(text) };
       return Object.assign(logger, { child: () => logger });
