@@ -100,7 +100,7 @@ test("balancing moves shards to a small heap only while it stays below the warni
 test("with unequal heaps and shards, no fault or admin request leads the masters to overfill a host", async () => {
   const faults = ["longCrash", "lostDisk", "drain", "resize", "move", "planner", "killLeaderAtStep", "badBus"] as const;
   let changes = 0;
-  for (let seed = 1; seed <= volume(2, 8); seed++) {
+  for (let seed = 1; seed <= volume(3, 8); seed++) {
     const random = seededRandom(seed);
     const options = drawOptions(seed, { faults, shards: 5, voters: 3, goneForever: false, events: 6_000 });
     // New shards go to the hosts in turn, and are filled afterwards.

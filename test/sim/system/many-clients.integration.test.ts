@@ -33,6 +33,8 @@ async function openCaller(run: LoadRun, kind: Kind): Promise<Caller> {
 
 async function start(kind: Kind, clients: number): Promise<{ run: LoadRun; callers: readonly Caller[] }> {
   const run = await LoadRun.open(1, { hosts: 3 });
+  // The masters even out the new shards' leaders. A read that meets such a transfer is sent again.
+  await run.system.world.run(5_000);
   const callers = await run.system.world.until(
     Promise.all(Array.from({ length: clients }, () => openCaller(run, kind))),
   );
