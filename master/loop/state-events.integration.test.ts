@@ -14,7 +14,9 @@ function eventsOf(world: World): () => string[] {
   return () => {
     const [view, plan] = [world.view(), world.lastPlan ?? assert.fail()];
     const commands = [...news.of(view, plan), ...outages.of(view, plan, world.nowMs)];
-    return commands.flatMap((c) => (c.kind === "appendEvent" ? [`${c.event} ${c.subject}`] : []));
+    return commands.flatMap((c) =>
+      c.kind === "appendEvent" || c.kind === "recordOutages" ? [`${c.event} ${c.subject}`] : [],
+    );
   };
 }
 
