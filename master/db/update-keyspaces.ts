@@ -87,7 +87,7 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterComm
  * True if the shard was the only one of its deleted keyspace. Restoring a single shard of objects makes such a keyspace,
  * so the shard's keys may lie in a narrower range. The API checks those keys.
  */
-export function hadAllSlots(db: MasterStateView, shardId: ShardId): boolean {
+export function hadAllSlots(db: MasterState | MasterStateView, shardId: ShardId): boolean {
   const { firstSlot, lastSlot } = db.formerSlots.get(shardId) ?? {};
   return firstSlot === 0 && lastSlot === KEYSPACE_SLOT_COUNT - 1 && isFeatureEnabled(db, "commandsOf12");
 }

@@ -14,6 +14,7 @@ function eventsOf(world: World): () => string[] {
   return () => {
     const [view, plan] = [world.view(), world.lastPlan ?? assert.fail()];
     const commands = [...news.of(view, plan), ...outages.of(view, plan, world.nowMs)];
+    for (const command of commands) if (command.kind === "recordOutages") world.commit(command);
     return commands.flatMap((c) =>
       c.kind === "appendEvent" || c.kind === "recordOutages" ? [`${c.event} ${c.subject}`] : [],
     );

@@ -69,7 +69,7 @@ export class ReplicaLog<R extends LogRange> {
   }
 
   /** Ranges that overlap [first, last], in order. They have at most `maxBytes`, unless the first one is larger. */
-  slice(first: Index, last: Index, maxBytes: number): readonly R[] {
+  slice(first: Index, last: Index, maxBytes: number = Number.POSITIVE_INFINITY): readonly R[] {
     const from = this.#lowerBound(first);
     let to = from;
     for (let bytes = 0; to < this.#ranges.length; to++) {

@@ -33,8 +33,13 @@ export function compareSurfaces(old: Surface, now: Surface): string[] {
       return fits(form, other) ? [] : [`${name} is ${JSON.stringify(other)}, was ${JSON.stringify(form)}`];
     });
   });
-  const apis = compareApis(parseApi(old.api.join("\n")), parseApi(now.api.join("\n")));
+  const apis = compareApis(apiOf(old), apiOf(now));
   return [...found, ...newDemands(old.commands, now.commands), ...apis];
+}
+
+/** The compiler prints a union of strings in the order in which it has first met them anywhere, so they are sorted. */
+function apiOf({ api }: Surface): ReturnType<typeof parseApi> {
+  return parseApi(api.join("\n").replaceAll(/"\w+"( \| "\w+")+/g, (union) => union.split(" | ").sort().join(" | ")));
 }
 
 /** New required flags of verbs that the old record has. */

@@ -13,7 +13,7 @@ import { compareSurfaces, type Surface } from "./compare.js";
 import { PREVIOUS } from "./old-build.js";
 
 /** The removals and changes that this version makes on purpose. The changelog has a line for each. */
-const ON_PURPOSE: readonly RegExp[] = [];
+const ON_PURPOSE: readonly RegExp[] = [/^LeaderContext\.watch( is required|: undefined is removed)$/];
 
 const old: Surface = JSON.parse(readFileSync(join(ROOT, "test/compat", PREVIOUS, "surface.json"), "utf8"));
 

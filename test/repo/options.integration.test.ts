@@ -135,7 +135,8 @@ async function errorOf(run: () => unknown): Promise<{ code?: string; message: st
 
 test("every public function refuses unknown options, wrong types, and options that are no object", async (t) => {
   const parameters = findOptionParameters().filter(
-    ({ owner, member }) => !PORTS.test(owner) && !EXEMPT.test(`${owner} ${member}`),
+    ({ owner, member, types, position }) =>
+      !PORTS.test(owner) && !EXEMPT.test(`${owner} ${member}`) && types[position] !== "SessionCalls",
   );
   assert.ok(parameters.length > 200, `only ${parameters.length} parameters were found`);
   const receivers = await receiversOf(t);

@@ -130,9 +130,12 @@ test("thousands of timers outlast a snapshot, write nothing while they wait, and
   for (const key of ["a", "b"]) for (let i = 0; i < 5; i++) await shards.call(key, "many", [1_000 * i, 1_000, 60_000]);
   const hash = await shards.machine().getHash();
   await shards.restart();
+  assert.equal(await shards.machine().getHash(), hash);
+  // After a restart, the shard compares its index values with the code, and records that.
+  await shards.world.run(10_000);
   const { index, tasks, data } = shards.machine();
-  await shards.world.run(30_000);
-  assert.deepEqual([await shards.machine().getHash(), shards.machine().index, tasks.all.size], [hash, index, 0]);
+  await shards.world.run(20_000);
+  assert.deepEqual([shards.machine().index, tasks.all.size], [index, 0]);
   await shards.call("b", "end");
   await shards.world.run(1_000);
   assert.equal((await shards.operate(1, "status", undefined)).timers, 5_000);
