@@ -39,8 +39,8 @@ import { Hook, Webhooks } from "./webhooks.js";
 export const STRIKES = 4;
 /** Short enough that a stop finds attempts still running. */
 const FINISH_MS = [0, 100, 30, 300, 100];
-/** The head of a snapshot, the declarations of indexes, and the last answer. */
-const EMPTY_BYTES = 1_200;
+/** The head of a snapshot, the record of releases, the declarations of indexes, and the last answer. */
+const EMPTY_BYTES = 1_500;
 /** The snapshot of an empty shard grows by this size for each backup hold that the shard remembers. */
 const HOLD_BYTES = 40;
 /** With webhooks.ts, the snapshot also contains its type and the totals of the idempotency keys. */
@@ -312,6 +312,7 @@ class Run {
     if (objects.machines().some(({ data }) => data.keys.bytes > 0)) await objects.pause(12_000);
     await objects.pause(500);
     for (const machine of objects.machines()) {
+      assert.deepEqual(machine.data.fingerprints.list("till", "", 10), [], "removed objects leave fingerprints");
       const { length } = Buffer.concat(await snapshotOf(machine));
       assert.ok(
         length - HOLD_BYTES * machine.holds.length <=

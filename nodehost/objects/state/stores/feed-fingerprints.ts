@@ -21,6 +21,8 @@ import { bytesOfRow, latin1Of } from "../formats/stored-object.js";
 
 /** The prefix of the fingerprints in the table of rows. */
 export const FINGERPRINT_ROW_PREFIX = "fingerprints";
+/** All replicas must remove the same rows, so this number must never change. */
+const REMOVED_AT_ONCE_MAX = 1_000;
 
 /** An object's state if `collection` is "", and otherwise one of its rows. `row` is the encoded key. */
 export interface FeedItem {
@@ -93,6 +95,13 @@ export class FeedFingerprints {
     const range = { ...rangeWithPrefix(`${type} `), from: successorKey(`${type} ${after}`) };
     const keys = this.#rows.keys(FINGERPRINT_ROW_PREFIX, range, limit);
     return keys.flatMap((key) => this.#get(type, key.slice(type.length + 1)) ?? []);
+  }
+
+  /** Removes the fingerprints of an object that is removed. If it has very many, the next comparison removes the rest. */
+  removeObject({ type, key }: { readonly type: string; readonly key: string }): void {
+    const range = rangeWithPrefix(`${type} ${key.length}:${key}`);
+    for (const id of this.#rows.keys(FINGERPRINT_ROW_PREFIX, range, REMOVED_AT_ONCE_MAX))
+      this.#rows.delete(FINGERPRINT_ROW_PREFIX, id);
   }
 
   apply(r: ValueReader): void {

@@ -308,6 +308,7 @@ export class ShardData {
     } else this.legacyIndexes.index(stored, stored.refs?.entries ?? [], []);
     this.#end(stored.refs?.incarnation ?? 0);
     this.imports.deleteHeld(stored);
+    this.fingerprints.removeObject(stored);
     this.#objects.delete(stored.type, stored.key);
   }
 
