@@ -1,13 +1,12 @@
 /**
  * Payments that arrive with an idempotency key, and are passed on in a message that its receiver refuses. Invariants:
  *
- * - A payment that is delivered again after its call's deadline gets its first answer.
+ * - A payment that is delivered again after its call's deadline, but within a day, gets its first answer.
  * - No refused message is lost: once an operator has retried them, each payment is booked exactly once.
  */
 import assert from "node:assert/strict";
 import { defineObject, Refusal } from "../../../nodehost/objects.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import type { SimObjects } from "./sim-objects.js";
 import type { SimRegistry } from "./sim-registry.js";
 
@@ -36,6 +35,7 @@ export class Webhooks {
   readonly #registry: SimRegistry;
   /** The first answer to each payment, by its token. */
   readonly #answers = new Map<number, unknown>();
+  readonly #sentAtMs = new Map<number, number>();
   #tokens = 0;
 
   constructor(objects: SimObjects, registry: SimRegistry) {
@@ -45,6 +45,7 @@ export class Webhooks {
 
   async call(): Promise<void> {
     const token = ++this.#tokens;
+    this.#sentAtMs.set(token, this.#objects.cluster.world.wallClockMs);
     this.#answers.set(token, await this.#deliver(token));
   }
 
@@ -54,8 +55,12 @@ export class Webhooks {
     objects.skip(2 * LIMITS.objectCallLatestMs);
     // These commands also make the shards drop the answers whose deadline has passed.
     for (const key of KEYS) await this.#call(key, "open");
-    for (const [token, answer] of this.#answers)
+    // Two downtimes can outlast a key. The margin covers the time that this loop takes.
+    const forgottenMs = objects.cluster.world.wallClockMs - LIMITS.objectKeyMs + LIMITS.objectCallLatestMs;
+    for (const [token, answer] of this.#answers) {
+      if ((this.#sentAtMs.get(token) ?? 0) < forgottenMs) continue;
       assert.equal(await this.#deliver(token), answer, `payment ${token} is applied again after its deadline`);
+    }
     for (const { shardId } of this.#registry.ranges)
       await objects.operate(shardId, "amend", { action: "retryGivenUp", type: Hook.name, dryRun: false });
     await objects.pause(3_000);
