@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import { defineObject, Refusal } from "../../../nodehost/objects.js";
 import { LIMITS } from "../../../shared/limits.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import type { SimObjects } from "./sim-objects.js";
 import type { SimRegistry } from "./sim-registry.js";
 
