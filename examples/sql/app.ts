@@ -19,6 +19,7 @@ const schema: Schema = {
     finish: "DELETE FROM tasks WHERE queue = :queue AND id = :id",
     expire: "UPDATE tasks SET leased_until = NULL WHERE leased_until <= :now",
   },
+  key: "queue",
   // The second release added this command.
   added: { clear: "DELETE FROM tasks WHERE queue = :queue" },
   queries: {

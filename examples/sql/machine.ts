@@ -45,6 +45,11 @@ export interface Schema {
    */
   readonly added?: Statements;
   readonly queries: Readonly<Record<string, string>>;
+  /**
+   * The named parameter by which calls are routed. A call that gives it as a string must touch only the rows of that key.
+   * Watches then sleep through the commands of other keys.
+   */
+  readonly key?: string;
 }
 
 /**
@@ -160,6 +165,21 @@ export class SqlMachine implements OnDiskStateMachine {
     const [sql] = statementsOf(call, queries) ?? [];
     if (sql === undefined) throw new WrongCall(`a query must begin with one of ${Object.keys(queries).join(", ")}`);
     return toJson(this.#reader.call(sql, call));
+  }
+
+  keyOfQuery(call: unknown): string | undefined {
+    try {
+      const key = parseCall(call).named[`:${this.#schema.key}`];
+      return typeof key === "string" ? key : undefined;
+    } catch {
+      return undefined;
+    }
+  }
+
+  changedKeys(cmd: Uint8Array, { value }: Result): readonly string[] | undefined {
+    if (value === REFUSED) return [];
+    const key = this.keyOfQuery(cmd);
+    return key === undefined ? undefined : [key];
   }
 
   /** SQLite flushes the main file by itself when it moves commits there. */

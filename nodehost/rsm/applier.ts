@@ -41,6 +41,7 @@ import { SkippedEntries } from "./skipped-entries.js";
 import { isStateHashEntry, StateHashHistory } from "./state-checks.js";
 import { ON_SEALED, type Result, type SmEntry, type StateMachine } from "./state-machine.js";
 import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
+import { WatchedKeys } from "./watched-keys.js";
 
 const BATCH_ENTRIES_MAX = 256;
 const BATCH_BYTES_MAX = 1024 * 1024;
@@ -58,6 +59,7 @@ export class Applier {
   readonly disk: DiskProgress | undefined;
   readonly checks = new StateHashHistory();
   readonly skipped = new SkippedEntries();
+  readonly watchedKeys: WatchedKeys;
   /** True if an update has found the disk full. The replica must then be restarted. */
   lacksRoom = false;
   /** True if an update has found damaged data. The state machine's memory may then hold part of a batch. */
@@ -88,6 +90,7 @@ export class Applier {
   constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
     this.#halts = halts;
     this.#options = options;
+    this.watchedKeys = new WatchedKeys(options.machine.machine, options.sink);
     this.#queue = new ApplyQueue(options.crc32);
     this.#membership = options.membership;
     this.disk = options.machine.kind === "onDisk" ? new DiskProgress() : undefined;
@@ -144,6 +147,7 @@ export class Applier {
     this.#applied = meta.index;
     this.#appliedTerm = meta.term;
     this.#membership = meta.membership;
+    this.watchedKeys.observers.notifyAll();
     this.#setSeal(seal);
   }
 
@@ -399,6 +403,7 @@ export class Applier {
     for (let i = 0; i < results.length; i++) {
       const entry = defined(entries[i], "an entry per result");
       const result = defined(results[i], "a result per entry");
+      this.watchedKeys.onApplied(entry.cmd, result);
       if (entry.session !== undefined) {
         // `#applyCommand` has called `sessions.begin` only for the first entry of the batch. For the later entries the
         // call had to wait until now, because a partial update might have stopped before them.

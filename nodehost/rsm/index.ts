@@ -41,5 +41,6 @@ export {
   type SnapshotStore,
   type StateMachineWithKind,
 } from "./types.js";
+export { isKeyList } from "./watched-keys.js";
 export { WitnessRsm, witnessHasNoDataError } from "./witness.js";
 export { readChunks } from "./writable-snapshot-file.js";

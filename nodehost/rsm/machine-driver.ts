@@ -3,6 +3,7 @@
  * freedom to expose violations. It overwrites the bytes of each command after the call, detects use of the clock and of
  * randomness, and feeds snapshots back in chunks of any size.
  */
+import { defined } from "../../shared/assert.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
@@ -12,6 +13,7 @@ import { batchResultsProblem, copyResult, entryResultProblem } from "./results.j
 import { externalFileName, SnapshotFileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";
 import type { StateMachineWithKind } from "./types.js";
+import { isKeyList } from "./watched-keys.js";
 
 /** A signal that never aborts, for the snapshot methods of the state machine under test. */
 export const NEVER_ABORTED_SIGNAL: AbortSignal = new AbortController().signal;
@@ -139,7 +141,7 @@ export class StateMachineTestDriver {
         if (problem !== undefined) {
           this.hasFailed = true;
           this.#note(problem);
-        }
+        } else this.#checkChangedKeys(entries, results);
         texts.push(...(problem === undefined ? results.map(textOf) : entries.map(() => problem)));
       } catch (error) {
         this.hasFailed = true;
@@ -195,6 +197,21 @@ export class StateMachineTestDriver {
 
   async close(): Promise<void> {
     await this.machine.machine.close();
+  }
+
+  #checkChangedKeys(entries: readonly SmEntry[], results: readonly Result[]): void {
+    const { machine } = this.machine;
+    if ((machine.changedKeys === undefined) !== (machine.keyOfQuery === undefined))
+      this.#note("changedKeys and keyOfQuery work only together: add the missing method");
+    for (const [at, { index, cmd }] of entries.entries()) {
+      try {
+        const keys = machine.changedKeys?.(cmd, defined(results[at], "a result"));
+        if (keys !== undefined && !isKeyList(keys))
+          this.#note("changedKeys must return an array of strings, or undefined");
+      } catch (error) {
+        this.#note(`changedKeys of entry ${index} threw: ${errorTextWithSourceLine(error)}`);
+      }
+    }
   }
 
   async #update(entries: readonly SmEntry[]): Promise<readonly Result[]> {

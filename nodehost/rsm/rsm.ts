@@ -21,6 +21,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { ComputationPriority } from "../../shared/scheduling/time-slicer.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
+import type { WatchTrigger } from "../../shared/types/watched-value.js";
 import { Applier } from "./applier.js";
 import { isCorruptionError, StateMachineCorruption } from "./corruption.js";
 import { isDiskFullError } from "./disk-full.js";
@@ -341,6 +342,10 @@ export class Rsm implements ReplicaStateMachine {
     this.#isHashing = true;
     hash.then(end, () => end());
     return undefined;
+  }
+
+  watchTriggerOf(query: unknown): Promise<WatchTrigger | undefined> {
+    return this.#applier.watchedKeys.triggerOf(query);
   }
 
   stateAt(index: Index): StateAt {

@@ -141,6 +141,17 @@ export interface StateMachine {
    */
   isDeletion?(cmd: Uint8Array): boolean;
   /**
+   * The one key on which the answer to a query depends, or undefined if there is no such key. With `changedKeys`, it lets a
+   * watch sleep until a command changes that key. Default: a watch runs its query again after every command.
+   */
+  keyOfQuery?(query: unknown): string | undefined | Promise<string | undefined>;
+  /**
+   * The keys that a command has changed, or undefined if it may have changed any. A key that is missing leaves its
+   * watches stale. It is called after the whole batch, and only while a watch sleeps, so it must depend only on its
+   * arguments.
+   */
+  changedKeys?(cmd: Uint8Array, result: Result): readonly string[] | undefined;
+  /**
    * Only for state machines that run outside of the host's thread. Resolves when the state machine is lost through no
    * fault of its own, for example because another state machine crashed their shared thread. Its replica is then
    * restarted with a new state machine, from snapshot and log.
@@ -181,6 +192,10 @@ export interface ConcurrentStateMachine {
   getSizeBytes?(): number;
   /** As in StateMachine. */
   isDeletion?(cmd: Uint8Array): boolean;
+  /** As in StateMachine. */
+  keyOfQuery?(query: unknown): string | undefined | Promise<string | undefined>;
+  /** As in StateMachine. */
+  changedKeys?(cmd: Uint8Array, result: Result): readonly string[] | undefined;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
 }
@@ -237,6 +252,10 @@ export interface OnDiskStateMachine {
   getSizeBytes?(): number;
   /** As in StateMachine. */
   isDeletion?(cmd: Uint8Array): boolean;
+  /** As in StateMachine. */
+  keyOfQuery?(query: unknown): string | undefined | Promise<string | undefined>;
+  /** As in StateMachine. */
+  changedKeys?(cmd: Uint8Array, result: Result): readonly string[] | undefined;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
   /** As in ConcurrentStateMachine. @internal */

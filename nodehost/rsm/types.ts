@@ -14,6 +14,7 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionErrorCode } from "../../shared/types/session.js";
+import type { WatchTrigger } from "../../shared/types/watched-value.js";
 import type { StateMachineCorruption } from "./corruption.js";
 import type { SealState } from "./seal.js";
 import type { SessionIdleTracker, SessionLimits } from "./session-table.js";
@@ -218,6 +219,8 @@ export interface ReplicaStateMachine {
    * machine is being updated.
    */
   lookup(query: unknown): unknown;
+  /** Resolves to a trigger if the state machine names the key that the query reads (watched-keys.ts). */
+  watchTriggerOf?(query: unknown): Promise<WatchTrigger | undefined>;
   /**
    * The application's state machine; a witness has none. Use it only to check its class, or to reach an internal method
    * such as `VERIFY_CHECKSUMS`. To read its state, call `lookup` instead.

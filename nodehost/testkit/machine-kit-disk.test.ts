@@ -196,3 +196,16 @@ test("finds a verifyData that takes intact data for damaged", async () => {
   }
   await found(Suspicious, /restart: closed after sync: .*torn record/);
 });
+
+test("finds a changedKeys that returns a string, throws, or lacks keyOfQuery", async () => {
+  const withMethods = (methods: object) => {
+    class Keyed extends Notes {}
+    Object.assign(Keyed.prototype, methods);
+    return Keyed;
+  };
+  const keyOfQuery = () => "a";
+  assert.deepEqual(await problemsOf(withMethods({ keyOfQuery, changedKeys: () => ["a"] })), []);
+  await found(withMethods({ keyOfQuery, changedKeys: () => "a" }), /must return an array of strings/);
+  await found(withMethods({ keyOfQuery, changedKeys: () => assert.fail("no key") }), /changedKeys of entry 1 threw/);
+  await found(withMethods({ changedKeys: () => [] }), /work only together/);
+});

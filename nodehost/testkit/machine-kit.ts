@@ -10,6 +10,7 @@
  * - snapshots that lose or mix state, or include updates made after `prepareSnapshot`
  * - recovery that depends on chunk boundaries
  * - use of a snapshot's external files after the recovery
+ * - a `changedKeys` that throws, returns no list of strings, or lacks `keyOfQuery`
  *
  * machine-kit-disk.ts adds the checks of on-disk state machines. States are compared by `getHash`.
  *

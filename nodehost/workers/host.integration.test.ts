@@ -116,3 +116,19 @@ test("a replica whose module has no factory does not start and leaves no data", 
   });
   assert.equal(host.hasNodeInfo(2, 1), false);
 });
+
+test("a watch of a machine in a thread sleeps through the writes of other keys", async (t) => {
+  const { hosts, host } = await openHost(t);
+  const create = workerMachine(MODULE, { kind: "concurrent", exportName: "createKv" });
+  await host.startConcurrentReplica(membersOf(host), false, create, { shardId: 1, replicaId: 1 });
+  await hosts.put(0, "a", "0");
+  const lookUp = t.mock.fn(async <T>(find: () => T) => find());
+  const get = encodeKvQuery({ op: "get", key: encodeKvText("a") });
+  const values = host.watch(1, get, { ...LONG_TIMEOUT, lookUp } as object)[Symbol.asyncIterator]();
+  await values.next();
+  const next = values.next();
+  for (const key of ["b", "c", "d", "a"]) await hosts.put(0, key, "1");
+  assert.equal(Buffer.from(decodeKvAnswer((await next).value?.value).bytes).toString(), "1");
+  assert.equal(lookUp.mock.callCount(), 2);
+  await values.return?.();
+});

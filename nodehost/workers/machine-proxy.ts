@@ -61,6 +61,8 @@ export class MachineProxy {
   #prepared = NOTHING_PREPARED;
   #optionalMethods: readonly unknown[] = [];
   #lookups = 0;
+  /** The keys that a batch has changed, by the batch's first result. Undefined stands for any key. */
+  readonly #changedKeys = new WeakMap<Result, readonly string[] | undefined>();
 
   private constructor(thread: StateMachineThread) {
     let onLost = (): void => {};
@@ -123,6 +125,11 @@ export class MachineProxy {
         this.#recover(source, signal, files),
       close: () => this.#close(),
       ...(this.#optionalMethods.includes("getHash") && { getHash }),
+      ...(this.#optionalMethods.includes("changedKeys") && {
+        keyOfQuery: async (query: unknown) => (await this.#lookup(query, "keyOfQuery")) as string | undefined,
+        changedKeys: (_: Uint8Array, result: Result) =>
+          this.#changedKeys.has(result) ? this.#changedKeys.get(result) : [],
+      }),
     };
   }
 
@@ -143,13 +150,13 @@ export class MachineProxy {
   }
 
   /** Runs a lookup in the thread. Rejects with DL_ERR_SYSTEM_BUSY if too many lookups are waiting for a busy thread. */
-  async #lookup(query: unknown): Promise<unknown> {
+  async #lookup(query: unknown, to: "lookup" | "keyOfQuery" = "lookup"): Promise<unknown> {
     if (this.#lookups >= LIMITS.workerLookupsMax) throw new OpError("DL_ERR_SYSTEM_BUSY", "too many reads wait");
     this.#lookups += 1;
     try {
       const small = copyIfSmall(query);
       const { value } = small ?? { value: copyIfPartialBufferView(query) };
-      const request = { machine: this.#machine, to: "lookup", query: value } as const;
+      const request = { machine: this.#machine, to, query: value } as const;
       return (await this.#thread.call(request, undefined, small !== undefined)).value;
     } finally {
       this.#lookups -= 1;
@@ -177,11 +184,13 @@ export class MachineProxy {
    */
   async #updateSome(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const request = { machine: this.#machine, to: "update", bytes: packEntries(entries) } as const;
-    const { bytes } = await this.#thread.call(request).catch((error: unknown) => {
+    const { bytes, value } = await this.#thread.call(request).catch((error: unknown) => {
       const entry = entries[this.#thread.appliedAtEnd(this.#machine)];
       throw entry === undefined || entry === entries[0] ? error : new EntryFailure(entry.index, error);
     });
-    return unpackResults(defined(bytes, "packed results"));
+    const results = unpackResults(defined(bytes, "packed results"));
+    this.#changedKeys.set(defined(results[0], "a result"), value as readonly string[] | undefined);
+    return results;
   }
 
   /**

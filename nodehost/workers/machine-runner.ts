@@ -11,7 +11,14 @@
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { batchResultsProblem, copyResult, type Result, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
+import {
+  batchResultsProblem,
+  copyResult,
+  isKeyList,
+  type Result,
+  type SmEntry,
+  type StateMachineWithKind,
+} from "../rsm/index.js";
 import { type Answer, copyIfPartialBufferView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
 import { readSnapshotChunksFromHost, type SnapshotStreamRequestSender, WorkerSnapshotSink } from "./snapshot-sink.js";
@@ -48,7 +55,9 @@ export class MachineRunner {
 
   /** The names of the optional methods that the state machine has, and that the host calls through the proxy. */
   get optionalMethods(): readonly string[] {
-    return ["getHash", "verifyData"].filter((name) => Reflect.get(this.#deps.machine.machine, name) !== undefined);
+    return ["getHash", "verifyData", "changedKeys"].filter(
+      (name) => Reflect.get(this.#deps.machine.machine, name) !== undefined,
+    );
   }
 
   /**
@@ -59,8 +68,13 @@ export class MachineRunner {
   async serve(request: StateMachineRequest, signal: AbortSignal): Promise<Answer> {
     const { kind, machine } = this.#deps.machine;
     switch (request.to) {
-      case "update":
-        return { bytes: packResults(await this.#update(unpackEntries(request.bytes))) };
+      case "update": {
+        const entries = unpackEntries(request.bytes);
+        const results = await this.#update(entries);
+        return { bytes: packResults(results), value: machine.changedKeys && this.#changedKeys(entries, results) };
+      }
+      case "keyOfQuery":
+        return { value: await machine.keyOfQuery?.(request.query) };
       case "lookup":
         return { value: copyIfPartialBufferView(await machine.lookup(request.query)) };
       case "prepare":
@@ -88,6 +102,17 @@ export class MachineRunner {
         return {};
       case "create":
         throw new TypeError("this machine is made already");
+    }
+  }
+
+  /** Returns the keys that the applied entries have changed, or undefined if they may have changed any. */
+  #changedKeys(entries: readonly SmEntry[], results: readonly Result[]): readonly string[] | undefined {
+    const { machine } = this.#deps.machine;
+    try {
+      const lists = results.map((result, at) => machine.changedKeys?.(defined(entries[at], "an entry").cmd, result));
+      return lists.every(isKeyList) ? lists.flat() : undefined;
+    } catch {
+      return undefined;
     }
   }
 

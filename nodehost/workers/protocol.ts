@@ -43,7 +43,7 @@ export type StateMachineRequest = { readonly machine: number; readonly bytes?: U
     }
   | { readonly to: "open" | "sync" | "hash" | "verify" | "close" }
   | { readonly to: "update"; readonly bytes: Uint8Array }
-  | { readonly to: "lookup"; readonly query: unknown }
+  | { readonly to: "lookup" | "keyOfQuery"; readonly query: unknown }
   | { readonly to: "prepare"; readonly prepared: number }
   | { readonly to: "save"; readonly stream: number; readonly prepared: number }
   | { readonly to: "recover"; readonly stream: number; readonly files: readonly SnapshotFileInfo[] }

@@ -29,6 +29,7 @@ const PURE = [
   "shared/text/",
   "shared/backoff.ts",
   "shared/clock-votes.ts",
+  "shared/observers.ts",
   "shared/pick.ts",
   "shared/sorted-keys.ts",
   "shared/raft/",

@@ -1,12 +1,24 @@
 /** Watched queries: what readers get, on simulated hosts with virtual time. */
 import assert from "node:assert/strict";
+import { json } from "node:stream/consumers";
 import { test } from "node:test";
+import { encodeCommandBatch } from "../../../shared/codec/command-batch.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import { WATCH_ANSWER_UNCHANGED } from "../../../shared/types/watched-value.js";
 import { SHARD, SimCluster } from "../../../test/sim/hosts/sim-cluster.js";
-import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../apps/index.js";
-import type { App, NodeHost, Result, SmEntry } from "../../index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText } from "../../apps/index.js";
+import { KvMachine } from "../../apps/kv/kv-machine.js";
+import { KvDiskMachine } from "../../apps/kv-disk/kv-disk-machine.js";
+import {
+  type App,
+  type NodeHost,
+  noOpSession,
+  type Result,
+  type SmEntry,
+  type SnapshotSink,
+  type SnapshotSource,
+} from "../../index.js";
 import type { WatchOptions } from "./state-watches.js";
 
 const GET = encodeKvQuery({ op: "get", key: encodeKvText("a") });
@@ -17,10 +29,10 @@ function textOf({ value }: WatchedValue<unknown>): string {
 }
 
 /** Reads a watch to its end, as fast as it can. */
-function follow(host: NodeHost, options?: WatchOptions) {
+function follow(host: NodeHost, options?: WatchOptions, query: unknown = GET) {
   const reader = { seen: [] as string[], indexes: [] as number[], end: "" };
   const run = async (): Promise<void> => {
-    for await (const item of host.watch(SHARD, GET, options)) {
+    for await (const item of host.watch(SHARD, query, options)) {
       reader.seen.push(textOf(item));
       reader.indexes.push(item.index);
     }
@@ -271,4 +283,87 @@ test("a query that blocks its host for longer than an election timeout does not 
   await sim.world.run(3 * ELECTION_MS);
   assert.match(reader.end, /has not heard from a leader/);
   await sim.close();
+});
+
+/** Counts the commands "KEY", and answers the query "KEY" with that key's count. The command "*" raises all counts. */
+function keyedCounter(changedKeys: (key: string) => unknown) {
+  const asked: string[] = [];
+  const create = () => {
+    let counts: Record<string, number> = {};
+    return {
+      update({ cmd }: SmEntry) {
+        const key = Buffer.from(cmd).toString();
+        for (const one of key === "*" ? ["a", "b"] : [key]) counts[one] = (counts[one] ?? 0) + 1;
+        return { value: 0 };
+      },
+      lookup: (query: unknown) => asked.push(String(query)) && `${counts[String(query)] ?? 0}`,
+      keyOfQuery: (query: unknown) => (query === "any" ? undefined : String(query)),
+      changedKeys: (cmd: Uint8Array) => changedKeys(Buffer.from(cmd).toString()) as string[] | undefined,
+      saveSnapshot: (sink: SnapshotSink) => sink.write(Buffer.from(JSON.stringify(counts))),
+      async recoverFromSnapshot(source: SnapshotSource) {
+        counts = (await json(source)) as typeof counts;
+      },
+      close() {},
+    };
+  };
+  return { app: { name: "keyed", kind: "memory", create } satisfies App, asked };
+}
+
+async function watchKeys(changedKeys: (key: string) => unknown, config = {}) {
+  const { app, asked } = keyedCounter(changedKeys);
+  const sim = await SimCluster.open({ hosts: 3 });
+  await sim.startKv(3, config, SHARD, app);
+  const leader = await sim.leader();
+  const follower = (leader + 1) % 3;
+  await sim.world.run(100);
+  const [a, b] = ["a", "b", "any"].map((query) => follow(sim.host(follower), {}, query));
+  await sim.world.run(100);
+  asked.length = 0;
+  const write = async (key: string, pauseMs = 50): Promise<void> => {
+    await sim.world.until(sim.host(leader).syncPropose(noOpSession(SHARD), Buffer.from(key)));
+    await sim.world.run(pauseMs);
+  };
+  return { sim, leader, follower, asked, write, seen: () => [a?.seen.join(), b?.seen.join()] };
+}
+
+const ownKey = (key: string) => (key === "*" ? undefined : [key]);
+
+test("a watch with a key runs only for the commands that name it, or that may change any key", async () => {
+  const { sim, asked, write, seen } = await watchKeys(ownKey);
+  for (const key of ["a", "c", "a"]) await write(key);
+  assert.deepEqual(asked.sort(), ["a", "a", "any", "any", "any"]);
+  await write("*");
+  assert.deepEqual(seen(), ["0,1,2,3", "0,1"]);
+  await sim.close();
+});
+
+test("a changedKeys that throws or returns no list of strings leaves no watch stale", async () => {
+  for (const changedKeys of [() => assert.fail("a bug"), () => "b", () => [1], async () => ["a"]]) {
+    const { sim, write, seen } = await watchKeys(changedKeys);
+    await write("a");
+    assert.deepEqual(seen(), ["0,1", "0"]);
+    await sim.close();
+  }
+});
+
+test("a restored snapshot wakes the watches with keys", async () => {
+  const { sim, leader, follower, write, seen } = await watchKeys(ownKey, { electionTicks: 100 });
+  sim.network.partition([sim.machine(follower).address], [sim.machine(leader).address]);
+  for (const key of ["a", "a", "c"]) await write(key, 1);
+  await sim.world.until(sim.host(leader).syncRequestSnapshot(SHARD, { compactionOverhead: 0 }));
+  sim.network.heal();
+  await sim.world.run(2_000);
+  assert.deepEqual(seen(), ["0,2", "0"]);
+  await sim.close();
+});
+
+test("kv names the keys of gets, commands and batches, unless an application has replaced a method", () => {
+  const put = (key: string) => encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText("v") });
+  const batch = encodeCommandBatch(["a", "b"].map(put));
+  for (const machine of [new KvMachine(), new KvDiskMachine("unused")]) {
+    const count = encodeKvQuery({ op: "count", prefix: encodeKvText("a") });
+    assert.deepEqual([machine.keyOfQuery(GET), machine.keyOfQuery(count)], ["a", undefined]);
+    assert.deepEqual([machine.changedKeys(put("a")), machine.changedKeys(batch)], [["a"], ["a", "b"]]);
+    assert.equal(Object.assign(machine, { update: () => [] }).keyOfQuery(GET), undefined);
+  }
 });

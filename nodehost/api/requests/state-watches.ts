@@ -80,7 +80,7 @@ export interface WatchOptions extends CallOptions {
    */
   readonly lookUp?: MemoryLimitedQueryExecutor;
   /**
-   * Default: the query runs again after every change of the state.
+   * Default: the state machine's `keyOfQuery` decides.
    * @internal
    */
   readonly trigger?: WatchTrigger;
@@ -111,7 +111,7 @@ class Reader {
    * slept through a change.
    */
   result: "new" | "same" | "skipped" = "new";
-  readonly trigger: WatchTrigger | undefined;
+  trigger: WatchTrigger | undefined;
   readonly isExempt: boolean;
   /** Cancels the call that the watch awaits from its trigger. It is set only while the last answer is still current. */
   cancelTrigger: (() => void) | undefined;
@@ -218,7 +218,7 @@ export class StateWatches {
     return {
       [Symbol.asyncIterator]: () => {
         const reader = new Reader(trigger, isExempt);
-        const changes = this.#changes(reader, shardId, rest);
+        const changes = this.#changes(reader, shardId, query, rest);
         const next = async (): Promise<Step> => {
           for (;;) {
             const change = await changes.next();
@@ -254,6 +254,7 @@ export class StateWatches {
   async *#changes(
     reader: Reader,
     shardId: ShardId,
+    query: unknown,
     { after = 0, signal, ...rest }: WatchOptions,
   ): AsyncGenerator<Replica, undefined> {
     if (signal?.aborted === true) return;
@@ -269,6 +270,7 @@ export class StateWatches {
       const options = { ...rest, signal: reader.ended, anyReplica: rest.isRemote === true };
       await awaitRequestCompletion(this.#calls.only(replica).read(shardId, options));
       if (replica.rsm.applied < after) throw olderThan(after, replica);
+      reader.trigger ??= await replica.rsm.watchTriggerOf?.(query);
       while (reader.end === undefined) {
         if (!replica.working) throw replica.whyNotWorking();
         if (reader.cancelTrigger !== undefined) await this.#sleep(replica, reader);

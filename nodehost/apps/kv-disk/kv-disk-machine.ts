@@ -20,6 +20,8 @@ import {
   answerKvQuery,
   applySingleKvCommand,
   bytesToLatin1,
+  changedKvKeys,
+  keyOfKvQuery,
   kvBatchResultOf,
   kvCommandsOf,
 } from "../kv/kv-commands.js";
@@ -178,6 +180,15 @@ export class KvDiskMachine implements OnDiskStateMachine {
     return kvCommandsOf(cmd).every(({ op }) => op === "delete");
   }
 
+  keyOfQuery(query: unknown): string | undefined {
+    // An application that has replaced one of these methods may change or read other keys.
+    return this.update === ORIGINAL_UPDATE && this.lookup === ORIGINAL_LOOKUP ? keyOfKvQuery(query) : undefined;
+  }
+
+  changedKeys(cmd: Uint8Array): readonly string[] {
+    return changedKvKeys(cmd);
+  }
+
   lookup(query: unknown): Uint8Array {
     return answerKvQuery(this.#openedTable(), query);
   }
@@ -251,7 +262,7 @@ export class KvDiskMachine implements OnDiskStateMachine {
  * calls `partialUpdate` instead of `update`, but must not bypass such a replacement. The method is captured when the
  * module loads, because an application may also replace it on the prototype.
  */
-const ORIGINAL_UPDATE = KvDiskMachine.prototype.update;
+const { update: ORIGINAL_UPDATE, lookup: ORIGINAL_LOOKUP } = KvDiskMachine.prototype;
 
 /** Decoded pairs that are not written yet, with copies of their values. */
 class WaitingPairs {

@@ -75,6 +75,17 @@ export function kvCommandsOf(cmd: Uint8Array): KvCommand[] {
   return (decodeCommandBatch(cmd) ?? [cmd]).flatMap((single) => decodeKvCommand(single) ?? []);
 }
 
+/** Returns the keys that a log entry may change. */
+export function changedKvKeys(cmd: Uint8Array): string[] {
+  return kvCommandsOf(cmd).map(({ key }) => bytesToLatin1(key));
+}
+
+/** Returns the key of a `get`. The other queries read many keys. */
+export function keyOfKvQuery(query: unknown): string | undefined {
+  const decoded = decodeKvQuery(asBytes(query) ?? NOTHING);
+  return decoded?.op === "get" ? bytesToLatin1(decoded.key) : undefined;
+}
+
 /** Like `applyKvCommand`, for one command that may not be a batch. */
 export function applySingleKvCommand(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax: number): Result {
   const command = decodeKvCommand(cmd);

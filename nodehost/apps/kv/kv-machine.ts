@@ -12,7 +12,14 @@ import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
 import { REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
-import { answerKvQuery, applyKvCommand, bytesToLatin1, kvCommandsOf } from "./kv-commands.js";
+import {
+  answerKvQuery,
+  applyKvCommand,
+  bytesToLatin1,
+  changedKvKeys,
+  keyOfKvQuery,
+  kvCommandsOf,
+} from "./kv-commands.js";
 import { KV_SNAPSHOT_BATCH_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvStoreView } from "./kv-store.js";
 
@@ -51,6 +58,15 @@ export class KvMachine implements ConcurrentStateMachine {
   update(entries: readonly SmEntry[]): readonly Result[] {
     for (const { cmd } of entries) this.#replayBytes += cmd.length;
     return entries.map((entry) => applyKvCommand(this.#store, entry.cmd));
+  }
+
+  keyOfQuery(query: unknown): string | undefined {
+    // An application that has replaced one of these methods may change or read other keys.
+    return this.update === ORIGINAL_UPDATE && this.lookup === ORIGINAL_LOOKUP ? keyOfKvQuery(query) : undefined;
+  }
+
+  changedKeys(cmd: Uint8Array): readonly string[] {
+    return changedKvKeys(cmd);
   }
 
   lookup(query: unknown): Uint8Array {
@@ -108,3 +124,6 @@ export class KvMachine implements ConcurrentStateMachine {
     return this.#store.hash();
   }
 }
+
+/** Captured when the module loads, because an application may also replace a method on the prototype. */
+const { update: ORIGINAL_UPDATE, lookup: ORIGINAL_LOOKUP } = KvMachine.prototype;

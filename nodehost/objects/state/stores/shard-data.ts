@@ -36,6 +36,7 @@ import {
   rangeWithPrefix,
 } from "../../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../../shared/objects/value.js";
+import { Observers } from "../../../../shared/observers.js";
 import { MemoryRowTable } from "../../table/memory-row-table.js";
 import { MemoryObjectTable } from "../../table/object-table.js";
 import type { Table } from "../../table/port.js";
@@ -65,9 +66,9 @@ import { FeedFingerprints } from "./feed-fingerprints.js";
 import { ImportRows } from "./import-rows.js";
 import { IndexSets, type IndexSetsDeps, type StoredIndex } from "./index-sets.js";
 import { LegacyIndexes } from "./legacy-indexes.js";
-import { ObjectObservers } from "./object-observers.js";
 import { OverflowCounts } from "./overflow-counts.js";
 import { RememberedKeys } from "./remembered-keys.js";
+import { objectIdOf } from "./task-store.js";
 import { TIMER_ROW_PREFIX, TimerRows } from "./timer-rows.js";
 import { VersionCounts } from "./version-counts.js";
 
@@ -146,7 +147,7 @@ export class ShardData {
   readonly indexSets: IndexSets;
   readonly legacyIndexes: LegacyIndexes;
   readonly versionCounts: VersionCounts;
-  readonly observers = new ObjectObservers();
+  readonly observers = new Observers(objectIdOf);
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   readonly #listener: ShardDataListener;

@@ -1,0 +1,53 @@
+/**
+ * Lets the watches of a state machine sleep until a command changes the key that their query reads.
+ *
+ * Invariant: in doubt, a watch runs again. So a method that throws, or returns something else than it should, costs only time.
+ */
+import { Observers } from "../../shared/observers.js";
+import type { WatchTrigger } from "../../shared/types/watched-value.js";
+import { callStateMachineAndReportErrors } from "./machine-errors.js";
+import type { Result, StateMachine } from "./state-machine.js";
+import type { RsmListener } from "./types.js";
+
+type Machine = Pick<StateMachine, "keyOfQuery" | "changedKeys">;
+
+/** The keys for which the watches of one replica wait. */
+export class WatchedKeys {
+  readonly observers = new Observers<string>(String);
+  readonly #machine: Machine;
+  readonly #sink: RsmListener;
+
+  constructor(machine: Machine, sink: RsmListener) {
+    this.#machine = machine;
+    this.#sink = sink;
+  }
+
+  /** Resolves to undefined if the query may read any key. Never rejects. */
+  async triggerOf(query: unknown): Promise<WatchTrigger | undefined> {
+    if (this.#machine.changedKeys === undefined) return undefined;
+    const key = await Promise.resolve(this.#call("keyOfQuery", () => this.#machine.keyOfQuery?.(query))).catch(
+      () => {},
+    );
+    return typeof key === "string" ? (wake) => this.observers.add(key, wake) : undefined;
+  }
+
+  /** Must be called for each command that was applied. */
+  onApplied(cmd: Uint8Array, result: Result): void {
+    if (this.observers.isEmpty) return;
+    const keys = this.#call("changedKeys", () => this.#machine.changedKeys?.(cmd, result));
+    if (isKeyList(keys)) for (const key of keys) this.observers.notify(key);
+    else this.observers.notifyAll();
+  }
+
+  #call<T>(method: string, call: () => T): T | undefined {
+    try {
+      return callStateMachineAndReportErrors(this.#sink, method, call);
+    } catch {
+      return undefined;
+    }
+  }
+}
+
+export function isKeyList(keys: unknown): keys is readonly string[] {
+  return Array.isArray(keys) && keys.every((key) => typeof key === "string");
+}
