@@ -1,10 +1,7 @@
 /**
- * Returns an object with the named fields of `value`, in the given order. The result's type excludes null. This suits
- * decoded protobuf messages. Their types allow null, but a number, string, boolean or list is never null: a field that
- * was not sent has its default value.
+ * Returns an object with the named fields of `value`, in the given order. Unlike a spread, it also copies the zeros of a
+ * decoded Protobuf message, which are on its prototype.
  */
-export function pick<T extends object, K extends keyof T>(value: T, ...keys: readonly K[]): Picked<T, K> {
-  return Object.fromEntries(keys.map((key) => [key, value[key]])) as Picked<T, K>;
+export function pick<T extends object, K extends keyof T>(value: T, ...keys: readonly K[]): Pick<T, K> {
+  return Object.fromEntries(keys.map((key) => [key, value[key]])) as Pick<T, K>;
 }
-
-type Picked<T, K extends keyof T> = { [Key in K]-?: NonNullable<T[Key]> };

@@ -1,6 +1,6 @@
 /**
- * Builds the files that are not committed: proto/gen (by pbjs and pbts, from proto/*.proto) and dist (by tsc and esbuild, from
- * *.ts). A step is skipped if a hash of its inputs equals the stamp of its last success, so a second run costs only a
+ * Builds the files that are not committed: proto/gen (by pbjs and gen-proto.mjs, from proto/*.proto) and dist (by tsc and esbuild,
+ * from *.ts). A step is skipped if a hash of its inputs equals the stamp of its last success, so a second run costs only a
  * directory scan. Progress goes to stderr, because stdout belongs to the program that runs afterwards.
  *
  *   node deploy/build/build.mjs          both steps
@@ -11,7 +11,17 @@
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { basename, join, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -21,7 +31,6 @@ const SOURCE_FOLDERS = ["shared", "nodehost", "master", "deploy", "test", "examp
 const GEN_STAMP = join(root, "proto", "gen", ".stamp");
 const DIST_STAMP = join(root, "dist", ".stamp");
 const BUILD_INFO = join(root, "dist", ".tsbuildinfo");
-const GEN_TYPES = join(root, "proto", "gen", "drumline.d.ts");
 const PACKAGE_PROJECT = "deploy/build/tsconfig.package.json";
 
 /**
@@ -48,7 +57,7 @@ export class Failure extends Error {
  */
 export async function build(wanted = "all", { onlyGen = false, force = false } = {}) {
   const scope = existsSync(BUILD_INFO) ? "all" : wanted;
-  await buildGen(scope !== "run", force);
+  await buildGen(force);
   if (!onlyGen) await buildDist(scope, force);
 }
 
@@ -74,11 +83,11 @@ export function npmCommand() {
   return ["npm", []];
 }
 
-async function buildGen(withTypes, force) {
+async function buildGen(force) {
   const protos = listFiles(["proto"], ".proto");
-  const stamp = contentHash([...protos, "deploy/build/build.mjs", "node_modules/protobufjs-cli/package.json"]);
-  const isCurrent = readStamp(GEN_STAMP) === stamp && (!withTypes || existsSync(GEN_TYPES));
-  if (protos.length === 0 || (isCurrent && !force)) return;
+  const tools = ["deploy/build/build.mjs", "deploy/build/gen-proto.mjs", "node_modules/protobufjs-cli/package.json"];
+  const stamp = contentHash([...protos, ...tools]);
+  if (protos.length === 0 || (readStamp(GEN_STAMP) === stamp && !force)) return;
   say(`generating proto/gen from ${protos.length} files`);
   const target = join(root, "proto", "gen");
   const fresh = `${target}.new`;
@@ -91,8 +100,11 @@ async function buildGen(withTypes, force) {
   const pbjs = ["-t", "static-module", "-w", "esm", "-r", messages, "--force-number", "--no-service", "--no-verify"];
   await run("protobufjs-cli/bin/pbjs", [...pbjs, "--no-delimited", "--no-typeurl", "-o", js, ...protos]);
   forceNumbers(js);
-  if (withTypes) await run("protobufjs-cli/bin/pbts", ["-o", join(fresh, basename(GEN_TYPES)), js]);
   dropComments(js);
+  const { generate } = await import("./gen-proto.mjs");
+  const derived = generate(protos.map((path) => join(root, path)));
+  appendFileSync(js, derived.js);
+  writeFileSync(join(fresh, "drumline.d.ts"), derived.types);
   writeFileSync(join(fresh, ".stamp"), stamp);
   rmSync(target, { recursive: true, force: true });
   renameSync(fresh, target);
@@ -109,7 +121,7 @@ function oneOfSetter(names) {
 }
 
 /**
- * Makes the generated code use numbers for uint64. --force-number changes only the declared types: absent uint64 fields
+ * Makes the generated code use numbers for uint64. --force-number changes only its comments: absent uint64 fields
  * would still be Long objects wherever the package `long` is installed. Generated code reads `$util.Long`, so it gets
  * its own `$util` without Long; the global one of protobufjs belongs to the application.
  */
@@ -122,7 +134,7 @@ function forceNumbers(path) {
 }
 
 /**
- * Removes the comments, which only pbts needs, from the generated code. V8 keeps the text of a module in memory, at two
+ * Removes the comments from the generated code. V8 keeps the text of a module in memory, at two
  * bytes per character if any character is beyond Latin-1. That would take 6 MB in every process.
  */
 function dropComments(path) {

@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { Client, Metadata } from "@grpc/grpc-js";
 import type { CallsDuplex } from "../../nodehost/grpc/call-streams.js";
 import { connect, defineObject } from "../../nodehost/objects.js";
-import { errorFromGrpcStatus, type OutgoingCallsRequest } from "../../shared/wire/index.js";
+import { errorFromGrpcStatus, type Sent } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
@@ -97,8 +97,8 @@ test("close ends a command that the host has begun with the outcome unknown", as
 test("a message arrives later, as a copy, and outside of the context of its sender", async () => {
   const request = new AsyncLocalStorage<string>();
   const { client, host } = request.run("the first request", pair);
-  const got: [OutgoingCallsRequest, string | undefined][] = [];
-  host.on("data", (message: OutgoingCallsRequest) => got.push([message, request.getStore()]));
+  const got: [Sent.CallsRequest, string | undefined][] = [];
+  host.on("data", (message: Sent.CallsRequest) => got.push([message, request.getStore()]));
   await next(host, "resume");
   const calls = Uint8Array.of(1, 2);
   request.run("a request", () => client.write({ calls: [{ id: 1, objectBlock: { calls } }] }));

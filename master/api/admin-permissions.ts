@@ -3,7 +3,7 @@
  * docs/operate/security.md describes the roles.
  */
 import { demandRole, type RoleTable } from "../../shared/access/index.js";
-import type { GrpcHandlerContext, MASTER_SERVICE } from "../../shared/wire/index.js";
+import type { GrpcHandlerContext, MASTER_SERVICE, Received } from "../../shared/wire/index.js";
 
 /** The role that a caller needs for each call of the masters' admin service. */
 export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
@@ -55,18 +55,12 @@ export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
   confirmDeployment: "admin",
 };
 
-interface HostStateRequest {
-  readonly wanted: string;
-  readonly force: boolean;
-  readonly dryRun: boolean;
-}
-
 /**
  * Throws DL_ERR_PERMISSION_DENIED if a caller without the role "admin" tries to remove hosts by force. A forced removal
  * needs that role, because the shard members on a removed host count as lost, and the host can never return.
  */
 export function checkForcedRemovalRole(
-  { wanted, force, dryRun }: HostStateRequest,
+  { wanted, force, dryRun }: Received.SetHostStateRequest,
   { metadata }: GrpcHandlerContext,
 ): void {
   if (wanted === "removed" && force && !dryRun) demandRole(metadata, "admin", "removing hosts by force");

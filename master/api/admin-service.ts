@@ -13,7 +13,7 @@ import {
   refuseOtherDeployments,
 } from "../../shared/access/index.js";
 import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
-import { toRestoreCopyProgress, toRestoreCopyRequest } from "../../shared/client/masters/backup-calls.js";
+import { toRestoreCopyRequest } from "../../shared/client/masters/backup-calls.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -23,6 +23,9 @@ import {
   GRPC_MESSAGE_SIZE_OPTIONS,
   type GrpcHandlers,
   MASTER_SERVICE,
+  messages,
+  type Received,
+  toPlain,
 } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import { buildEventListReply } from "../views/event-views.js";
@@ -305,7 +308,7 @@ function backupCalls(
 ): Pick<GrpcHandlers<typeof MASTER_SERVICE>, BackupCalls> {
   const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });
   const service = MASTER_SERVICE;
-  const restoreCopyAt = (r: ReturnType<typeof service.restoreCopy.requestDeserialize>, own: LeadingMasterState) => {
+  const restoreCopyAt = (r: Received.RestoreCopyRequest, own: LeadingMasterState) => {
     checkMasterRecoveryConfirmed(own.view);
     return restoreAsNewKeyspaceOrShard(at(own), own, settings, r);
   };
@@ -324,13 +327,13 @@ function backupCalls(
       if (own === undefined) return forwarder.forwardStream(service.restoreBackup, request, context);
       const { by } = withAuthenticatedAuthor(request, context);
       // The request and the reply take the form that they have on the wire, as in a restore by the command.
-      const { requestSerialize, requestDeserialize, responseSerialize, responseDeserialize } = service.restoreCopy;
+      const { requestSerialize, requestDeserialize } = service.restoreCopy;
       const restoreCopy: RestoreParts["restoreCopy"] = async (restore, options) => {
         const now = leading();
         if (now === undefined) throw new OpError("DL_ERR_NOT_LEADER", `master ${master.replicaId} no longer leads`);
         const sent = requestSerialize(toRestoreCopyRequest(restore, { ...options, by }));
         const reply = await restoreCopyAt(requestDeserialize(sent), now);
-        return toRestoreCopyProgress(responseDeserialize(responseSerialize(reply)));
+        return toPlain.RestoreCopyReply(messages.RestoreCopyReply.fromObject(reply));
       };
       return restoreStoredBackup(at(own), { backupDir, restoreCopy }, request);
     },

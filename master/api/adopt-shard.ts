@@ -14,18 +14,13 @@ import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { votingAfter } from "../../shared/types/quorum.js";
+import type { Received } from "../../shared/wire/index.js";
 import { compareMembershipVersions, type ShardToAdopt } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import { checkNewShardName, checkShardSpec } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
-
-interface AdoptRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly name: string;
-  readonly dryRun: boolean;
-}
 
 /**
  * Registers a running shard with the masters, which manage it from then on. Rejects with DL_ERR_SHARD_NOT_FOUND if no
@@ -33,7 +28,11 @@ interface AdoptRequest extends AuditFields {
  * manage it: it has no app, or its members are identified by address instead of by host id. It is not an error if the
  * masters already know the shard.
  */
-export async function adoptShard(context: AdminContext, settings: ReplicaSettings, request: AdoptRequest) {
+export async function adoptShard(
+  context: AdminContext,
+  settings: ReplicaSettings,
+  request: Received.AdoptShardRequest,
+) {
   const { env, master, view } = context;
   const { shardId, name, dryRun } = request;
   if (shardId < 1) throw invalidArgument(`shard_id is ${shardId}, expected at least 1`);

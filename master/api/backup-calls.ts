@@ -3,13 +3,19 @@
  * also has the calls with which the leading master queries the other masters.
  */
 import * as path from "node:path";
-import { toBackupList } from "../../shared/client/masters/backup-calls.js";
 import { pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { producerToIterable } from "../../shared/pulled.js";
-import type { GrpcHandlers, MASTER_SERVICE } from "../../shared/wire/index.js";
+import {
+  type GrpcHandlers,
+  type MASTER_SERVICE,
+  messages,
+  type Received,
+  type Sent,
+  toPlain,
+} from "../../shared/wire/index.js";
 import {
   type BackupDownloadPart,
   type BackupReader,
@@ -28,12 +34,6 @@ import type { AdminContext } from "./host-admin.js";
 
 const RESTORE_POLL_MS = 100;
 
-interface RunRequest extends BackupSelectionRequest {
-  readonly directory: string;
-  readonly keep: number;
-  readonly detach: boolean;
-}
-
 /**
  * Starts a backup into a directory, and waits for its end unless the request has `detach`. If the request names no
  * directory, the backup goes into `backupDir`, which is a setting of this master.
@@ -41,7 +41,7 @@ interface RunRequest extends BackupSelectionRequest {
 export async function handleBackupRequest(
   { master }: AdminContext,
   backupDir: string | undefined,
-  request: RunRequest,
+  request: Received.RunBackupRequest,
 ) {
   const { keep, mastersOnly } = request;
   const directory = request.directory || backupDir;
@@ -68,8 +68,7 @@ export function getBackupProgress({ master }: AdminContext, { id }: { readonly i
 function replyOf({ id, directory, progress, outcome }: BackupRun) {
   if (outcome !== undefined && "error" in outcome) throw outcome.error;
   const { entries = [], pruned = [], warnings = [], failed = 0 }: Partial<BackupResult> = outcome?.result ?? {};
-  const lists = { entries: [...entries], pruned: [...pruned], warnings: [...warnings] };
-  return { id, directory, ...progress, running: outcome === undefined, failed, ...lists };
+  return { id, directory, ...progress, running: outcome === undefined, failed, entries, pruned, warnings };
 }
 
 /** Handles the admin call that makes a backup and streams it to the caller, without storing it on the master. */
@@ -89,9 +88,6 @@ export async function* downloadBackup(
   for await (const part of parts) yield { ...part, id: operation?.id ?? "", ...operation?.progress };
 }
 
-type RestoreRequest = ReturnType<typeof MASTER_SERVICE.restoreBackup.requestDeserialize>;
-type RestoreProgress = Parameters<typeof MASTER_SERVICE.restoreBackup.responseSerialize>[0];
-
 /** What a restore that runs on the leading master needs from the admin API. */
 export interface RestoreParts {
   readonly backupDir: string | undefined;
@@ -102,16 +98,23 @@ export interface RestoreParts {
  * Handles the admin call that restores one shard or keyspace from a backup on the masters. It does what the command
  * `restore` does in its own process, and yields the progress. The restore stops if the caller leaves.
  */
-export function restoreStoredBackup({ env, master }: AdminContext, parts: RestoreParts, request: RestoreRequest) {
+export function restoreStoredBackup(
+  { env, master }: AdminContext,
+  parts: RestoreParts,
+  request: Received.RestoreBackupRequest,
+) {
   const { from, replace, force, dryRun, reason } = request;
   const reader: BackupReader = {
-    listWithGaps: async (directory = "") => toBackupList(await listBackups(master, parts.backupDir, directory)),
+    async listWithGaps(directory = "") {
+      const reply = await listBackups(master, parts.backupDir, directory);
+      return toPlain.ListBackupsReply(messages.ListBackupsReply.fromObject(reply));
+    },
     async read(file, offset) {
       const { found, data } = await readBackupChunk(master, { path: file, offset });
       return found ? (data ?? new Uint8Array(0)) : undefined;
     },
   };
-  return producerToIterable<RestoreProgress>(async (send) => {
+  return producerToIterable<Sent.RestoreProgress>(async (send) => {
     let { copyShardId } = request;
     const restoreCopy: RestoreParts["restoreCopy"] = async (...args) => {
       const reply = await parts.restoreCopy(...args);
@@ -130,7 +133,7 @@ export function restoreStoredBackup({ env, master }: AdminContext, parts: Restor
     const options = { shard, keyspace, as, replace, force, copyShardId, dryRun, reason };
     const restored = await restoreTenant(context, backup, options);
     const plan = [...restored.plan, ...(warning === undefined ? [] : [warning])];
-    await send({ ...restored, shards: [...restored.shards], plan, copyShardId, finished: true });
+    await send({ ...restored, plan, copyShardId, finished: true });
   });
 }
 

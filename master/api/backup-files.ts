@@ -13,7 +13,7 @@ import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import { MASTER_SERVICE, type Received } from "../../shared/wire/index.js";
 import {
   BACKUP_STARTED_FILE_NAME,
   isBackupName,
@@ -50,9 +50,9 @@ export async function listBackups(master: Master, backupDir: string | undefined,
   type Listed = (typeof lists)[number]["backups"][number] & { readonly masterId: number };
   const byId = new Map<string, Listed[]>();
   for (const { masterId, backups } of lists) {
-    for (const one of backups) byId.set(one.id ?? "", [...(byId.get(one.id ?? "") ?? []), { ...one, masterId }]);
+    for (const one of backups) byId.set(one.id, [...(byId.get(one.id) ?? []), { ...one, masterId }]);
   }
-  const rank = ({ state }: Listed): number => STATES.indexOf(state ?? "");
+  const rank = ({ state }: Listed): number => STATES.indexOf(state);
   const backups = [...byId.keys()].sort().flatMap((id) => {
     const same = (byId.get(id) ?? []).sort((a, b) => rank(a) - rank(b));
     const isShared = same.length === lists.length && same.every(({ state }) => state === same[0]?.state);
@@ -121,13 +121,8 @@ export async function removeOwnBackup(master: Master, backupDir: string | undefi
   return {};
 }
 
-interface ReadRequest {
-  readonly path: string;
-  readonly offset: number;
-}
-
 /** Reads a piece of a file from the first master that has it. */
-export async function readBackupChunk(master: Master, request: ReadRequest) {
+export async function readBackupChunk(master: Master, request: Received.ReadBackupRequest) {
   const own = await readOwnBackupChunk(master, request);
   if (own.found || own.hasBackup) return own;
   const asked = master.peers.askEach(MASTER_SERVICE.readOwnBackup, request);
@@ -146,7 +141,7 @@ export async function readBackupChunk(master: Master, request: ReadRequest) {
  * Reads a piece of a backup file on this master's disk. Only three kinds of files can be read: a backup's manifest, the
  * description file of a shard's export, and the snapshot file of a shard's export.
  */
-export async function readOwnBackupChunk(master: Master, { path: file, offset }: ReadRequest) {
+export async function readOwnBackupChunk(master: Master, { path: file, offset }: Received.ReadBackupRequest) {
   if (
     !path.isAbsolute(file) ||
     ![MANIFEST_FILE_NAME, EXPORT_DESCRIPTION_FILE, EXPORT_SNAPSHOT_FILE].includes(path.basename(file))

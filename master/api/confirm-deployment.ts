@@ -1,17 +1,15 @@
 /** Ends a new deployment's wait for a restore, and records the deployments whose clients may move to it. */
 import type { DeploymentRef } from "../../shared/types/deployment.js";
-import { type AncestorsOnWire, ancestorsFromWire } from "../../shared/wire/index.js";
+import { ancestorsFromWire, type Received } from "../../shared/wire/index.js";
 import { checkCommandFeatureLevel } from "../db/index.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
-interface ConfirmRequest extends AuditFields {
-  readonly ancestors: AncestorsOnWire;
-  readonly dryRun: boolean;
-}
-
 /** Can be repeated. Rejects with DL_ERR_VERSION below feature level 12. */
-export async function confirmDeployment({ env, master, view }: AdminContext, request: ConfirmRequest) {
+export async function confirmDeployment(
+  { env, master, view }: AdminContext,
+  request: Received.ConfirmDeploymentRequest,
+) {
   checkCommandFeatureLevel(view.db, "confirmDeployment");
   const reason = formatAuditReason(request);
   const own = master.ancestry.deployment;

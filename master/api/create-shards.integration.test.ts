@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
+import { messages } from "../../shared/wire/index.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import type { MasterCommand } from "../db/index.js";
 import type { Master } from "../loop/index.js";
@@ -35,7 +36,7 @@ function create(
     reports: world.view().reports,
   } as unknown as Master;
   const context = { env: createRealEnv(), master, settings: SETTINGS, signal: new AbortController().signal };
-  return createShards(context, { ...WISH, placement: [], dryRun: true, settings: null, ...request });
+  return createShards(context, messages.CreateShardRequest.fromObject({ ...WISH, dryRun: true, ...request }));
 }
 
 test("a master that has just become leader says so, instead of reporting that there are no hosts", async () => {
@@ -97,7 +98,7 @@ test("three hosts of which one is dead accept a new shard, but no restore from a
   const env = createRealEnv();
   const context = { env, master: { slicer: new TimeSlicer(env, 100) }, view: world.view() } as AdminContext;
   const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
-  const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
+  const request = messages.RestoreCopyRequest.fromObject({ ...copy, dryRun: true });
   await assert.rejects(
     restoreAsNewKeyspaceOrShard(context, {} as LeadingMasterState, SETTINGS, request),
     /2 of 3 voters placed/,

@@ -16,7 +16,7 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { toleratedLosses } from "../../shared/types/quorum.js";
 import { applyLimitChanges, type ShardLimits } from "../../shared/types/shard-limits.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
-import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
+import { limitChangesFromWire, type Received } from "../../shared/wire/index.js";
 import {
   isSameShardSpec,
   type MasterStateView,
@@ -55,32 +55,6 @@ export interface CreateShardsContext {
   readonly signal: AbortSignal;
 }
 
-/** The request of the admin call that creates shards. */
-export interface CreateShardsRequest {
-  readonly key: string;
-  readonly app: string;
-  readonly name: string;
-  readonly voters: number;
-  readonly nonVotings: number;
-  readonly witnesses: number;
-  readonly count: number;
-  readonly settings?: Partial<Record<keyof ReplicaSettings, number | null>> | null;
-  readonly placement: readonly string[];
-  readonly defaulted?: readonly string[];
-  readonly dryRun: boolean;
-  readonly shardId: number;
-  readonly limits?: LimitChangesOnWire;
-}
-
-/**
- * The reply of the admin call that creates shards. `created` is true if the call has created at least one new shard.
- */
-export interface CreateShardsReply {
-  readonly shardIds: ShardId[];
-  readonly created: boolean;
-  readonly plan: string[];
-}
-
 /**
  * Creates the requested shards. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE,
  * DL_ERR_SHARD_EXISTS or DL_ERR_NOT_LEADER. After an error the shards that were already created remain. The same call
@@ -88,8 +62,8 @@ export interface CreateShardsReply {
  */
 export async function createShards(
   context: CreateShardsContext,
-  request: CreateShardsRequest,
-): Promise<CreateShardsReply> {
+  request: Received.CreateShardRequest,
+): Promise<Received.CreateShardReply> {
   const { master, signal, env } = context;
   const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
   // A repeated call commits nothing for the shards that already exist, and only reads them from this master's replica
@@ -104,7 +78,7 @@ export async function createShards(
     ...evenVoteCountWarnings(members),
     ...unmatchedRuleWarnings(members.placement, master.store.view().hosts.values()),
   ];
-  const reply: CreateShardsReply = { shardIds: [], created: false, plan: advice };
+  const reply: Received.CreateShardReply = { shardIds: [], created: false, plan: advice };
   if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), shardRequests, env), ...reply.plan] };
   const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
@@ -163,7 +137,10 @@ export function withShardDefaults(
  * Returns the limits for a request that creates a shard or keyspace. A repeated request takes the limits that it leaves
  * out from `existing`, so that it still succeeds after an operator has set them.
  */
-export function limitsOfCreation(given: LimitChangesOnWire, existing: ShardSpec | undefined): ShardLimits | undefined {
+export function limitsOfCreation(
+  given: Received.LimitChanges | null,
+  existing: ShardSpec | undefined,
+): ShardLimits | undefined {
   return applyLimitChanges(existing?.limits, limitChangesFromWire(given) ?? {});
 }
 
@@ -218,7 +195,7 @@ interface ShardRequest {
 }
 
 function shardRequestsOf(
-  request: CreateShardsRequest,
+  request: Received.CreateShardRequest,
   members: ShardDefaults,
   settings: ReplicaSettings,
   limits: ShardLimits | undefined,
@@ -285,7 +262,7 @@ export function evenVoteCountWarnings({ voters, witnesses }: Pick<ShardSpec, "vo
 }
 
 /** Returns the request's replica settings. A missing setting (0 in the request) gets the master's default. */
-function settingsOf(request: CreateShardsRequest, defaults: ReplicaSettings): ReplicaSettings {
+function settingsOf(request: Received.CreateShardRequest, defaults: ReplicaSettings): ReplicaSettings {
   const given = (key: keyof ReplicaSettings, max: number): number => {
     const value = request.settings?.[key] ?? 0;
     if (value > max) throw invalidArgument(`${key} is ${value}, expected at most ${max}`);

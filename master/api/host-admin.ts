@@ -13,11 +13,12 @@ import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { HostId } from "../../shared/types/ids.js";
+import type { Received } from "../../shared/wire/index.js";
 import type { HostRecord, MasterCommand } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type DrainForecast, forecastDrain, forecastQuorumLoss, mayLackReports, type PlanView } from "../plan/index.js";
 import { toHostMessages } from "../views/views.js";
-import { type AuditFields, formatAuditReason, formatCountWithReasons } from "./audit.js";
+import { formatAuditReason, formatCountWithReasons } from "./audit.js";
 
 const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
@@ -30,16 +31,6 @@ export interface AdminContext {
   readonly env: Env;
   readonly master: Master;
   readonly view: PlanView;
-}
-
-interface HostStateRequest extends AuditFields {
-  readonly hostId: string;
-  readonly hostIds: readonly string[];
-  readonly wanted: string;
-  readonly durationMs: number;
-  readonly labels: object;
-  readonly dryRun: boolean;
-  readonly force: boolean;
 }
 
 interface HostChange {
@@ -55,7 +46,7 @@ type Chosen = readonly HostRecord[];
  * Puts hosts into maintenance, drains them, removes them, or returns them to normal use. Rejects with
  * DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND, DL_ERR_HOST_REMOVED, DL_ERR_UNSAFE or DL_ERR_WARMING_UP.
  */
-export async function setHostState(context: AdminContext, request: HostStateRequest) {
+export async function setHostState(context: AdminContext, request: Received.SetHostStateRequest) {
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
   const hosts = resolveHostRecords(context.view, given);
   if (Object.keys(request.labels).length > 0)
@@ -98,7 +89,11 @@ export function resolveHostRecords(view: PlanView, hostIds: readonly string[]): 
   });
 }
 
-function* changeOf(context: AdminContext, request: HostStateRequest, hosts: Chosen): SteppedComputation<HostChange> {
+function* changeOf(
+  context: AdminContext,
+  request: Received.SetHostStateRequest,
+  hosts: Chosen,
+): SteppedComputation<HostChange> {
   switch (request.wanted) {
     case "none":
       return backInUse(context, request, hosts);
@@ -115,7 +110,7 @@ function* changeOf(context: AdminContext, request: HostStateRequest, hosts: Chos
   }
 }
 
-function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chosen): HostChange {
+function backInUse({ env }: AdminContext, request: Received.SetHostStateRequest, hosts: Chosen): HostChange {
   const reason = formatAuditReason(request);
   const atMs = env.wallClockMs();
   const drained = hosts.filter((h) => h.draining).map((h) => h.hostId);
@@ -133,7 +128,7 @@ function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chos
 
 function* maintenance(
   { env, view }: AdminContext,
-  request: HostStateRequest,
+  request: Received.SetHostStateRequest,
   hosts: Chosen,
 ): SteppedComputation<HostChange> {
   const { durationMs } = request;
@@ -160,7 +155,11 @@ function inMaintenance(view: PlanView): HostId[] {
   return now.map((h) => h.hostId);
 }
 
-function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): SteppedComputation<HostChange> {
+function* drain(
+  { env, view }: AdminContext,
+  request: Received.SetHostStateRequest,
+  hosts: Chosen,
+): SteppedComputation<HostChange> {
   const hostIds = hosts.map((h) => h.hostId);
   const reason = formatAuditReason(request);
   const all = [...new Set([...hostIds, ...[...view.db.hosts.values()].filter(isDraining).map((h) => h.hostId)])];
@@ -200,7 +199,7 @@ function againstDrain({ blocked, short: full }: DrainForecast): string {
 
 function* removal(
   { env, view }: AdminContext,
-  request: HostStateRequest,
+  request: Received.SetHostStateRequest,
   hosts: Chosen,
 ): SteppedComputation<HostChange> {
   const reason = formatAuditReason(request);
@@ -229,16 +228,11 @@ function* removal(
   return { commands, plan, against: against.join("; ") };
 }
 
-interface LossRequest extends AuditFields {
-  readonly hostIds: readonly string[];
-  readonly undo: boolean;
-}
-
 /**
  * Declares hosts as lost, or undoes that declaration. Hosts can be declared lost only if each of them is disconnected
  * or down. Otherwise the call rejects with DL_ERR_REJECTED.
  */
-export async function acknowledgeLoss(context: AdminContext, request: LossRequest) {
+export async function acknowledgeLoss(context: AdminContext, request: Received.AcknowledgeLossRequest) {
   const { env, view, master } = context;
   const hosts = resolveHostRecords(view, request.hostIds);
   for (const { hostId } of request.undo ? [] : hosts) {

@@ -14,7 +14,7 @@ import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { LIMIT_NAMES, type LimitChanges } from "../../shared/types/shard-limits.js";
-import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
+import { limitChangesFromWire, type Received } from "../../shared/wire/index.js";
 import {
   describeDefaultKeyspaceOnCreate,
   describeDefaultKeyspaceOnDelete,
@@ -48,7 +48,7 @@ import {
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { appHoldsObjects } from "../views/object-apps.js";
 import { keyspaceShardStateWithReason } from "../views/shard-views.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import {
   checkNewShardName,
   checkShardSpec,
@@ -67,20 +67,6 @@ const SHARDS_DEFAULT = 16;
  */
 const NAME_MAX = 120;
 
-interface CreateRequest {
-  readonly name: string;
-  readonly app: string;
-  readonly voters: number;
-  readonly nonVotings: number;
-  readonly witnesses: number;
-  readonly placement: readonly string[];
-  readonly defaulted?: readonly string[];
-  readonly shards: number;
-  readonly shardIds: readonly number[];
-  readonly limits?: LimitChangesOnWire;
-  readonly dryRun: boolean;
-}
-
 /**
  * Records a new keyspace in shard 0. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_KEYSPACE_EXISTS, DL_ERR_APP_UNKNOWN,
  * DL_ERR_NOT_PLACEABLE, or DL_ERR_VERSION if the feature level is too low for keyspaces.
@@ -89,10 +75,10 @@ export async function createKeyspace(
   context: AdminContext,
   leading: LeadingMasterState,
   settings: ReplicaSettings,
-  request: CreateRequest,
+  request: Received.CreateKeyspaceRequest,
 ) {
   const { env, master, view } = context;
-  const isAuto = request.defaulted?.includes("shards") === true;
+  const isAuto = request.defaulted.includes("shards");
   const spec = specOf(request, view.db, settings);
   if (isAuto) checkAuto(spec);
   const isChosen = isAuto && request.shardIds.length === 0;
@@ -138,11 +124,11 @@ function describeUselessAuto(app: string): string {
   return `shards is auto, but app ${app} has no objects, and only shards of objects can be split`;
 }
 
-function specOf(request: CreateRequest, db: MasterStateView, settings: ReplicaSettings): ShardSpec {
+function specOf(request: Received.CreateKeyspaceRequest, db: MasterStateView, settings: ReplicaSettings): ShardSpec {
   // Copy the fields by name. A decoded Protobuf request has its default values on its prototype, so `...request` would
   // miss them.
   const { name, app, voters, nonVotings, witnesses, placement } = request;
-  const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
+  const defaulted = request.defaulted.filter((field) => field !== "shards");
   const given = { voters, nonVotings, witnesses, placement, defaulted };
   if (app === "") throw invalidArgument("app is missing");
   if (name === "" || name.length > NAME_MAX) {
@@ -158,7 +144,7 @@ function specOf(request: CreateRequest, db: MasterStateView, settings: ReplicaSe
  * Checks a request that builds a keyspace from existing shards. These shards keep their members and placement rules, so
  * the request must not ask for different ones.
  */
-function checkExisting(view: PlanView, request: CreateRequest): void {
+function checkExisting(view: PlanView, request: Received.CreateKeyspaceRequest): void {
   const { db } = view;
   const split = request.shardIds.length === 0 ? undefined : findUnrecordedSplitParent(view, request.shardIds);
   if (split !== undefined) {
@@ -180,7 +166,10 @@ function checkExisting(view: PlanView, request: CreateRequest): void {
   }
 }
 
-function shardIdsOf({ shards, shardIds }: Pick<CreateRequest, "shards" | "shardIds">): readonly number[] {
+function shardIdsOf({
+  shards,
+  shardIds,
+}: Pick<Received.CreateKeyspaceRequest, "shards" | "shardIds">): readonly number[] {
   if (shardIds.length > 0) {
     if (shards !== 0 && shards !== shardIds.length)
       throw invalidArgument(`shards is ${shards}, and ${shardIds.length} are named`);
@@ -203,17 +192,6 @@ export function listKeyspaces(leading: LeadingMasterState, { name }: { readonly 
   return { keyspaces: records.sort(byName).map((record) => shown(leading, record)) };
 }
 
-interface ChangeRequest extends AuditFields, ShardDefaults {
-  readonly name: string;
-  readonly fields: readonly string[];
-  readonly dryRun: boolean;
-  readonly force: boolean;
-  /** The wanted number of shards; 0 = the masters decide ("auto"). */
-  readonly shards: number;
-  readonly allowPause: boolean;
-  readonly limits?: LimitChangesOnWire;
-}
-
 /** When a change is rejected as unsafe, the error gives the reason for at most this many shards. */
 const OBJECTIONS_SHOWN = 3;
 
@@ -226,7 +204,7 @@ const OBJECTIONS_SHOWN = 3;
 export async function changeKeyspace(
   { env, master, view }: AdminContext,
   leading: LeadingMasterState,
-  request: ChangeRequest,
+  request: Received.ChangeKeyspaceRequest,
 ) {
   const record = keyspaceOf(leading, request.name);
   const limits = limitChangesFromWire(request.limits);
@@ -245,7 +223,11 @@ export async function changeKeyspace(
   return { plan };
 }
 
-function changeOfLimits({ name, ranges }: KeyspaceRecord, request: ChangeRequest, changes: LimitChanges) {
+function changeOfLimits(
+  { name, ranges }: KeyspaceRecord,
+  request: Received.ChangeKeyspaceRequest,
+  changes: LimitChanges,
+) {
   const what = limitsText(changes);
   const plan = [`keyspace ${name} gets ${what}`];
   if (ranges.length > 1 && (changes.maxBytes || changes.maxCallsPerSecond))
@@ -254,7 +236,7 @@ function changeOfLimits({ name, ranges }: KeyspaceRecord, request: ChangeRequest
   return { plan, command: { kind: "limitKeyspace", keyspace: name, changes, reason } as const };
 }
 
-function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeRequest) {
+function changeOfShards(view: PlanView, record: KeyspaceRecord, request: Received.ChangeKeyspaceRequest) {
   const { name, shards, dryRun, allowPause: allowsPause } = request;
   const wanted = shards === 0 ? "auto" : shards;
   checkCount(shards);
@@ -285,7 +267,7 @@ function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeR
 function changeOfMembers(
   view: PlanView,
   record: KeyspaceRecord,
-  request: ChangeRequest,
+  request: Received.ChangeKeyspaceRequest,
   members: Partial<ShardDefaults>,
 ) {
   const { name, dryRun, force } = request;
@@ -313,7 +295,7 @@ function changeOfMembers(
   return { plan, command: { kind: "changeKeyspace", keyspace: name, members, reason } as const };
 }
 
-function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
+function namedMembers(request: Received.ChangeKeyspaceRequest): Partial<ShardDefaults> {
   const { fields } = request;
   const expected = `expected some of ${MEMBER_AND_PLACEMENT_FIELDS.join(", ")}, shards`;
   const unknown = fields.find(
@@ -326,17 +308,11 @@ function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
   return Object.fromEntries(named.map((field) => [field, request[field]]));
 }
 
-interface DeleteRequest extends AuditFields {
-  readonly name: string;
-  readonly deleteShards: boolean;
-  readonly dryRun: boolean;
-}
-
 /** Deletes a keyspace, and its shards if `deleteShards` is set. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
 export async function deleteKeyspace(
   { env, master }: AdminContext,
   leading: LeadingMasterState,
-  request: DeleteRequest,
+  request: Received.DeleteKeyspaceRequest,
 ) {
   const { name, deleteShards: deletesShards, dryRun } = request;
   const { ranges } = keyspaceOf(leading, name);
@@ -391,7 +367,7 @@ function shown(leading: LeadingMasterState, record: KeyspaceRecord) {
   const shards = slotRangesOfKeyspace(record).map(([shardId, { firstSlot, lastSlot }]) => {
     return { firstSlot, lastSlot, shardId, ...keyspaceShardStateWithReason(leading, shardId) };
   });
-  const members = { voters, nonVotings, witnesses, placement: [...placement] };
+  const members = { voters, nonVotings, witnesses, placement };
   return {
     name,
     app,

@@ -3,36 +3,23 @@
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { BANDWIDTH_MAX_BYTES_PER_SECOND, BANDWIDTH_MIN_BYTES_PER_SECOND } from "../../shared/input/bandwidth.js";
 import { byteSizeText } from "../../shared/text/size-text.js";
+import type { Received } from "../../shared/wire/index.js";
 import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../db/index.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 const LIMIT_MAX = 10_000;
-
-interface WireLimits {
-  readonly copies?: number | null;
-  readonly copiesPerHost?: number | null;
-  readonly restartsPerHost?: number | null;
-  readonly requestsPerHost?: number | null;
-  readonly snapshotBytesPerSecond?: number | null;
-}
-
-interface LimitsRequest extends AuditFields {
-  readonly limits?: WireLimits | null;
-  readonly reset: boolean;
-  readonly dryRun: boolean;
-}
 
 /**
  * Changes the limits and returns them. A request that has neither new values nor `reset` changes nothing. Rejects with
  * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_VERSION if the request changes the snapshot bandwidth limit while the
  * feature level is too low for that limit.
  */
-export async function setLimits({ env, master, view }: AdminContext, request: LimitsRequest) {
+export async function setLimits({ env, master, view }: AdminContext, request: Received.SetLimitsRequest) {
   const why = formatAuditReason(request);
   const before = view.db.limits;
   const others = request.reset ? DEFAULT_MASTER_LIMITS : before;
-  const given = (name: keyof WireLimits, other: number): number => {
+  const given = (name: keyof Received.WorkLimits, other: number): number => {
     const value = request.limits?.[name] ?? 0;
     if (value > LIMIT_MAX) throw invalidArgument(`${name} is ${value}, expected 1 to ${LIMIT_MAX}`);
     return value === 0 ? other : value;

@@ -1,22 +1,16 @@
 /** Operator commands that add, remove or replace a master. */
 import { checkAddress } from "../../nodehost/index.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
+import type { Received } from "../../shared/wire/index.js";
 import { addMaster, planAddMaster, planRemoveMaster, removeMaster } from "../members/index.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
-
-interface ChangeRequest extends AuditFields {
-  readonly action: string;
-  readonly raftAddress: string;
-  readonly replaces: string;
-  readonly dryRun: boolean;
-}
 
 /**
  * Adds, removes or replaces a master. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_INVALID_ADDRESS, DL_ERR_UNSAFE,
  * DL_ERR_VERSION, DL_ERR_REJECTED, DL_ERR_NOT_LEADER or DL_ERR_CONFIG_CHANGE_PENDING.
  */
-export async function changeMasters({ env, master }: AdminContext, request: ChangeRequest) {
+export async function changeMasters({ env, master }: AdminContext, request: Received.ChangeMastersRequest) {
   const { action, raftAddress, replaces, dryRun } = request;
   if (action !== "add" && action !== "remove" && action !== "replace")
     throw invalidArgument(`action is ${JSON.stringify(action)}, expected add, remove or replace`);
@@ -26,7 +20,7 @@ export async function changeMasters({ env, master }: AdminContext, request: Chan
   const adds = action !== "remove";
   if (dryRun && action !== "replace") {
     const { replicaId, plan } = adds ? planAddMaster(store, raftAddress) : planRemoveMaster(store, raftAddress);
-    return { replicaId, changed: false, plan: [...plan] };
+    return { replicaId, changed: false, plan };
   }
   const { replicaId, needed, plan } = await (action === "replace"
     ? master.requestedReplacement.request(replaces, raftAddress, dryRun)
@@ -37,5 +31,5 @@ export async function changeMasters({ env, master }: AdminContext, request: Chan
     await store.commit({ ...event, subject: "", text, atMs: env.wallClockMs() });
     master.loop.poke();
   }
-  return { replicaId, changed: needed, plan: [...plan] };
+  return { replicaId, changed: needed, plan };
 }

@@ -10,6 +10,7 @@ import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { Received } from "../../shared/wire/index.js";
 import type { MasterStateView } from "../db/index.js";
 import type { QuorumLossAssessment } from "../plan/index.js";
 import {
@@ -24,7 +25,7 @@ import {
 } from "../plan/index.js";
 import { PROTO_ROLE_VALUES } from "../views/shard-views.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 import { describeRollbackMessageRisks } from "./message-lines.js";
 
@@ -36,18 +37,6 @@ const STILL_RUNNING =
 /** Maximum number of shards per plan. Any further shards are listed, and the next plan recovers them. */
 const SHARDS_MAX = 1_000;
 const OVERRIDE = "to lose what it has, name its host with --give-up";
-
-interface Choice {
-  readonly shardId?: ShardId | null;
-  readonly replicaId?: ReplicaId | null;
-}
-
-interface RecoverRequest extends AuditFields {
-  readonly shards: readonly Choice[];
-  readonly giveUp: readonly HostId[];
-  readonly planHash: string;
-  readonly dryRun: boolean;
-}
 
 interface NotNow {
   readonly shardId: ShardId;
@@ -66,7 +55,7 @@ interface NotNow {
  * - DL_ERR_REJECTED if the shard has a quorum, or if no data is left.
  * - DL_ERR_UNSAFE if a silent member is still running.
  */
-export async function recoverShards(context: AdminContext, plan: Plan, request: RecoverRequest) {
+export async function recoverShards(context: AdminContext, plan: Plan, request: Received.RecoverShardsRequest) {
   const { env, master } = context;
   const unknown = request.giveUp.find((hostId) => !context.view.db.hosts.has(hostId));
   if (unknown !== undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", unknown.slice(0, 128));
@@ -125,10 +114,10 @@ export function childrenDeletedByRecovery(db: Pick<MasterStateView, "splits">, s
   });
 }
 
-function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaId> {
+function namedChoices(choices: readonly Received.RecoverChoice[]): ReadonlyMap<ShardId, ReplicaId> {
   if (choices.length > SHARDS_MAX)
     throw invalidArgument(`${choices.length} shards are named, expected at most ${SHARDS_MAX}`);
-  const named = new Map(choices.map((c) => [c.shardId ?? 0, c.replicaId ?? 0]));
+  const named = new Map(choices.map((c) => [c.shardId, c.replicaId]));
   if (named.size !== choices.length) throw invalidArgument("a shard is named twice");
   return named;
 }

@@ -7,11 +7,12 @@ import { OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { Received } from "../../shared/wire/index.js";
 import type { HostRecord, ShardToAdopt } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { describeWaitReasons } from "../plan/index.js";
 import { buildShardToAdopt, formatMembers } from "./adopt-shard.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
@@ -24,12 +25,6 @@ import type { AdminContext } from "./host-admin.js";
 const IDS_LEFT_OUT = 1_000_000;
 const LINES_MAX = 100;
 const ADOPT_BATCH = 256;
-
-interface ConfirmRequest extends AuditFields {
-  readonly deploymentId: number;
-  readonly lineage: number;
-  readonly dryRun: boolean;
-}
 
 /**
  * Throws DL_ERR_REJECTED if shard 0 was rebuilt and no operator has confirmed the rebuilt state yet. Must be called
@@ -46,7 +41,11 @@ export function checkMasterRecoveryConfirmed({ masterLineage, db }: PlanView): v
  * Confirms the rebuilt shard 0, and adopts the shards that only the hosts know. Rejects with DL_ERR_REJECTED if the
  * given deployment id or lineage is wrong, or if the masters still wait for reports.
  */
-export async function confirmRecovery(context: AdminContext, settings: ReplicaSettings, request: ConfirmRequest) {
+export async function confirmRecovery(
+  context: AdminContext,
+  settings: ReplicaSettings,
+  request: Received.ConfirmRecoveryRequest,
+) {
   const { env, master, view } = context;
   const { deploymentId } = view.db;
   const lineage = view.masterLineage;

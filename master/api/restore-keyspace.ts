@@ -12,8 +12,8 @@ import { pick } from "../../shared/pick.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
-import { limitsFromWire, type ShardLimitsOnWire } from "../../shared/wire/index.js";
-import { type ReplacementRequest, requestReplacement } from "../backup/index.js";
+import { limitsFromWire, type Received } from "../../shared/wire/index.js";
+import { requestReplacement } from "../backup/index.js";
 import {
   areValidRangeStarts,
   buildRestoreMarkerKey,
@@ -24,7 +24,6 @@ import {
   keyspaceRestoreStateOf,
   type MasterStateView,
   type ReplicaLocation,
-  type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
   withLimits,
@@ -34,7 +33,7 @@ import type { PlanView } from "../plan/index.js";
 import type { LeadingMasterState } from "../views/leader-state.js";
 import { appHoldsObjects } from "../views/object-apps.js";
 import { keyspaceShardStateWithReason } from "../views/shard-views.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import { checkNewShardName, checkShardSpec, hostChooser } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
@@ -45,22 +44,6 @@ import type { AdminContext } from "./host-admin.js";
 const NAME_MAX = 120;
 const SOURCE_MAX = 256;
 
-interface CopyRequest extends AuditFields, ShardDefaults {
-  readonly name: string;
-  readonly source: string;
-  readonly app: string;
-  readonly region: string;
-  readonly shards: number;
-  /** The first hash slot of each shard. Given instead of `shards` if the slot ranges have unequal sizes. */
-  readonly firstSlots: readonly number[];
-  readonly isKeyspace: boolean;
-  /** The new shards get ids above this one. */
-  readonly aboveShardId?: number;
-  readonly limits?: ShardLimitsOnWire;
-  readonly finish: boolean;
-  readonly dryRun: boolean;
-}
-
 /**
  * Starts, continues or finishes a restore into a new keyspace or shard, and returns its progress. The name must be free
  * or belong to the same unfinished restore. Otherwise the call rejects with DL_ERR_KEYSPACE_EXISTS or
@@ -70,7 +53,7 @@ export async function restoreAsNewKeyspaceOrShard(
   context: AdminContext,
   leading: LeadingMasterState,
   settings: ReplicaSettings,
-  r: CopyRequest & (ReplacementRequest | { readonly replace?: false }),
+  r: Received.RestoreCopyRequest,
 ) {
   const { name, app, voters, nonVotings, witnesses, placement, region } = r;
   const spec = withLimits(
@@ -83,15 +66,18 @@ export async function restoreAsNewKeyspaceOrShard(
   const copy = pick(r, "source", "shards", "firstSlots", "isKeyspace", "dryRun", "reason", "by");
   const restoreAs = (live: ShardSpec) => {
     const members = pick(live, "name", "app", "voters", "nonVotings", "witnesses", "placement", "region");
-    return restoreCopy(context, leading, live, { ...copy, ...members, finish: false });
+    return restoreCopy(context, leading, live, { ...copy, ...members, aboveShardId: 0, finish: false });
   };
   const parts = { db: store.view(), replacer: backups.replacer, reason: formatAuditReason(r), restoreCopy: restoreAs };
   return await requestReplacement(parts, r);
 }
 
+/** The part of the request that a replacement also fills in. */
+type CopyRequest = Omit<Received.RestoreCopyRequest, "placement" | "limits" | "replace" | "copyShardId" | "again">;
+
 async function restoreCopy(context: AdminContext, leading: LeadingMasterState, spec: ShardSpec, r: CopyRequest) {
   const { env, master, view } = context;
-  const { name, source, isKeyspace, aboveShardId = 0 } = r;
+  const { name, source, isKeyspace, aboveShardId } = r;
   checkName(name);
   checkShardSpec(spec);
   const { count, bounds } = rangesOf(r);
@@ -218,19 +204,12 @@ function shown(db: MasterStateView, leading: LeadingMasterState, { shardId, boot
   return { shardId, replicaId, hostId, dataSetId, apiAddress, hasData: confirmed !== undefined, waiting };
 }
 
-interface ResumeRequest extends AuditFields {
-  readonly name: string;
-  /** The name under which the restored keyspace becomes an ordinary keyspace. If "", the keyspace is only resumed. */
-  readonly promoteAs: string;
-  readonly dryRun: boolean;
-}
-
 /**
  * Resumes the alarms and messages of a restored keyspace, which are paused after the restore. Optionally also promotes
  * the keyspace to an ordinary keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS,
  * DL_ERR_REJECTED, or the error of a shard.
  */
-export async function resumeRestoredKeyspace({ env, master, view }: AdminContext, request: ResumeRequest) {
+export async function resumeRestoredKeyspace({ env, master, view }: AdminContext, request: Received.ResumeCopyRequest) {
   const { name, promoteAs } = request;
   const { keyspaces, shards } = view.db;
   const record = keyspaces.get(name);

@@ -12,25 +12,15 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import type { Received } from "../../shared/wire/index.js";
 import { checkNotSplitSinceBackup, readBackedUpMasters, readManifest } from "../backup/index.js";
 import { findSplitThatRetiredShard, type MasterStateView } from "../db/index.js";
 import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
 import { appHoldsObjects } from "../views/object-apps.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 import { describeRollbackMessageRisks } from "./message-lines.js";
-
-interface RestoreRequest extends AuditFields {
-  readonly directory: string;
-  readonly shardIds: readonly ShardId[];
-  readonly dryRun: boolean;
-  /** Used if `directory` is "": describes the exports that the caller uploads to the hosts itself. */
-  readonly uploads: readonly Uploaded[];
-  readonly consistent: readonly string[];
-}
-
-type Uploaded = Partial<{ [Field in keyof Exported | "shardId"]: number | null } & { hostId: string | null }>;
 
 interface Restored {
   readonly shardId: ShardId;
@@ -54,7 +44,7 @@ interface Exported {
  * directory cannot be used. If the request names its shards, it also rejects with the errors of `planRestore` and of
  * reading an export. If the request names no shards, a shard with such an error is skipped.
  */
-export async function restoreShards(context: AdminContext, plan: Plan, request: RestoreRequest) {
+export async function restoreShards(context: AdminContext, plan: Plan, request: Received.RestoreShardsRequest) {
   const { env, master } = context;
   const { directory, shardIds, dryRun } = request;
   const isUploaded = directory === "";
@@ -119,11 +109,11 @@ function childrenIn(db: MasterStateView): Map<ShardId, ShardId[]> {
   return new Map(published.map(({ shardId, children }) => [shardId, children.map((child) => child.shardId)]));
 }
 
-function uploadedExport(shardId: ShardId, upload: Uploaded | undefined, dryRun: boolean): Exported {
+function uploadedExport(shardId: ShardId, upload: Received.UploadedExport | undefined, dryRun: boolean): Exported {
   if (upload === undefined || !(dryRun || upload.hostId))
     throw invalidArgument(`directory is missing, and shard ${shardId} is not uploaded`);
-  const origin = { deploymentId: upload.deploymentId ?? 0, createdAtMs: upload.createdAtMs ?? 0 };
-  return { index: upload.index ?? 0, exportedAtMs: upload.exportedAtMs ?? 0, highest: upload.highest ?? 0, ...origin };
+  const { index, exportedAtMs, highest, deploymentId, createdAtMs } = upload;
+  return { index, exportedAtMs, highest, deploymentId, createdAtMs };
 }
 
 /** Refuses the export of another deployment's shard, which only happens to have the same id. */

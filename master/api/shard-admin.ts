@@ -9,7 +9,7 @@ import { limitsText } from "../../shared/text/limits-text.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { applyLimitChanges } from "../../shared/types/shard-limits.js";
-import { type LimitChangesOnWire, limitChangesFromWire } from "../../shared/wire/index.js";
+import { limitChangesFromWire, type Received } from "../../shared/wire/index.js";
 import {
   describeKeyspaceShardLimits,
   membersOfShard,
@@ -18,7 +18,6 @@ import {
   slotsByShard,
   withLimits,
 } from "../db/index.js";
-import type { Master } from "../loop/index.js";
 import {
   checkOperationCancelable,
   forecastSpecChange,
@@ -36,16 +35,11 @@ import { checkNotInKeyspace } from "./keyspaces.js";
 
 const HOLD_MAX_MS = 30 * 24 * 3_600_000;
 
-interface CancelRequest extends AuditFields {
-  readonly operationId: number;
-  readonly holdMs: number;
-}
-
 /**
  * Cancels an open operation. Rejects with DL_ERR_REJECTED if the cancellation would leave the shard in an intermediate
  * state. It is not an error if the operation has already ended.
  */
-export async function cancelOperation({ env, master, view }: AdminContext, request: CancelRequest) {
+export async function cancelOperation({ env, master, view }: AdminContext, request: Received.CancelOperationRequest) {
   const { operationId, holdMs } = request;
   const ended = view.db.history.find((o) => o.operationId === operationId);
   if (ended !== undefined) return { canceled: false, reason: `it has already ended: ${ended.state}: ${ended.note}` };
@@ -63,13 +57,8 @@ function checkHold(name: string, ms: number): void {
   if (ms > HOLD_MAX_MS) throw invalidArgument(`${name} is ${ms}, expected 0 to ${HOLD_MAX_MS}`);
 }
 
-interface HoldRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly durationMs: number;
-}
-
 /** Suspends the masters' automatic changes to a shard for `durationMs`. A duration of 0 ends the hold. */
-export async function holdShard({ env, master }: AdminContext, request: HoldRequest) {
+export async function holdShard({ env, master }: AdminContext, request: Received.HoldShardRequest) {
   const { shardId, durationMs } = request;
   checkHold("duration_ms", durationMs);
   const atMs = env.wallClockMs();
@@ -91,12 +80,7 @@ export async function pauseOrResumeScheduler(
   return { paused };
 }
 
-interface DeleteRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly dryRun: boolean;
-}
-
-export async function deleteShard({ env, master, view }: AdminContext, request: DeleteRequest) {
+export async function deleteShard({ env, master, view }: AdminContext, request: Received.DeleteShardRequest) {
   const { shardId, dryRun } = request;
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
@@ -118,21 +102,6 @@ function stopText([replicaId, hostId]: readonly [ReplicaId, HostId]): string {
   return `replica ${replicaId} on ${hostId} stops; its data is removed after a hold`;
 }
 
-interface UpdateRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly fields: readonly string[];
-  readonly name: string;
-  readonly voters: number;
-  readonly nonVotings: number;
-  readonly witnesses: number;
-  readonly placement: readonly string[];
-  readonly dryRun: boolean;
-  readonly force: boolean;
-  /** The revision that the shard's spec must have for the change to apply; 0 = any revision. */
-  readonly revision: number;
-  readonly limits?: LimitChangesOnWire;
-}
-
 const FIELDS: ReadonlySet<string> = new Set(["name", "voters", "nonVotings", "witnesses", "placement"]);
 
 /**
@@ -140,7 +109,11 @@ const FIELDS: ReadonlySet<string> = new Set(["name", "voters", "nonVotings", "wi
  * DL_ERR_UNSAFE if there are not enough hosts (unless forced), and with DL_ERR_CHANGED_MEANWHILE if the shard is not at
  * the given revision.
  */
-export async function updateShard(context: AdminContext, { plan }: LeadingMasterState, request: UpdateRequest) {
+export async function updateShard(
+  context: AdminContext,
+  { plan }: LeadingMasterState,
+  request: Received.UpdateShardRequest,
+) {
   const { env, master, view } = context;
   const { shardId } = request;
   const shard = view.db.shards.get(shardId);
@@ -190,7 +163,7 @@ export async function updateShard(context: AdminContext, { plan }: LeadingMaster
   };
 }
 
-function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
+function changedSpec({ spec }: ShardRecord, request: Received.UpdateShardRequest): ShardSpec {
   const { fields } = request;
   for (const field of fields) {
     if (!FIELDS.has(field))
@@ -204,23 +177,15 @@ function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
     voters: has("voters") ? request.voters : spec.voters,
     nonVotings: has("nonVotings") ? request.nonVotings : spec.nonVotings,
     witnesses: has("witnesses") ? request.witnesses : spec.witnesses,
-    placement: has("placement") ? [...request.placement] : spec.placement,
+    placement: has("placement") ? request.placement : spec.placement,
   };
-}
-
-interface MoveRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly fromHostId: HostId;
-  readonly toHostId: HostId;
-  readonly dryRun: boolean;
-  readonly force: boolean;
 }
 
 /**
  * Starts an operation that moves a replica to another host. Rejects with the errors of `prepareReplicaMove`, and with
  * DL_ERR_UNSAFE if the move makes the placement worse and is not forced.
  */
-export async function moveReplica({ master, view }: AdminContext, request: MoveRequest) {
+export async function moveReplica({ master, view }: AdminContext, request: Received.MoveReplicaRequest) {
   const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
   const accepted = prepareReplicaMove(view, { shardId, from, to, why: formatAuditReason(request) });
   const { replicaId, command, lines, against } = accepted;
@@ -232,17 +197,11 @@ export async function moveReplica({ master, view }: AdminContext, request: MoveR
   return { operationId, replicaId, plan };
 }
 
-interface LeaderRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly hostId: HostId;
-  readonly dryRun: boolean;
-}
-
 /**
  * Requests a leadership transfer to the given host. Resolves when the request is accepted, without waiting for the
  * transfer. Rejects with the errors of `validateLeaderTransfer`.
  */
-export async function moveLeader({ env, master, view }: AdminContext, request: LeaderRequest) {
+export async function moveLeader({ env, master, view }: AdminContext, request: Received.MoveLeaderRequest) {
   const { shardId, hostId, dryRun } = request;
   const why = formatAuditReason(request);
   const { replicaId, leads, lines } = validateLeaderTransfer(view, shardId, hostId);
@@ -253,23 +212,13 @@ export async function moveLeader({ env, master, view }: AdminContext, request: L
   }
   // Record the request even if the leader is already on the chosen host, so that balancing keeps the leader there.
   if (!dryRun) master.loop.requestLeader(shardId, replicaId);
-  return { replicaId, leads, plan: [...lines] };
-}
-
-interface ScrubRequest extends AuditFields {
-  readonly shardIds: readonly ShardId[];
-  readonly progressOnly: boolean;
+  return { replicaId, leads, plan: lines };
 }
 
 /** Starts a scrub unless `progressOnly` is set, and returns the progress of the scrub. */
-export function handleScrubRequest({ master }: AdminContext, request: ScrubRequest) {
+export function handleScrubRequest({ master }: AdminContext, request: Received.ScrubRequest) {
   if (!request.progressOnly) master.scrubber.begin(request.shardIds, formatAuditReason(request));
-  return scrubProgress(master);
-}
-
-function scrubProgress(master: Master) {
-  const { findings, ...progress } = master.scrubber.progress;
-  return { ...progress, findings: findings.map((f) => ({ ...f, replicaIds: [...f.replicaIds] })) };
+  return master.scrubber.progress;
 }
 
 /**

@@ -3,16 +3,11 @@ import { INITIAL_SHARD_DEFAULTS } from "../../shared/client/masters/index.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
+import type { Received } from "../../shared/wire/index.js";
 import { type ShardDefaults, whyShardSpecIsInvalid } from "../db/index.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import { checkShardSpec, overrideShardDefaults } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
-
-interface DefaultsRequest extends AuditFields, ShardDefaults {
-  readonly fields: readonly string[];
-  readonly reset: boolean;
-  readonly dryRun: boolean;
-}
 
 /**
  * Changes the shard defaults and returns them. A request that has neither new values nor `reset` changes nothing.
@@ -21,7 +16,7 @@ interface DefaultsRequest extends AuditFields, ShardDefaults {
 export async function setShardDefaults(
   { env, master, view }: AdminContext,
   settings: ReplicaSettings,
-  request: DefaultsRequest,
+  request: Received.SetShardDefaultsRequest,
 ) {
   const why = formatAuditReason(request);
   const before = view.db.shardDefaults ?? INITIAL_SHARD_DEFAULTS;
@@ -35,7 +30,7 @@ export async function setShardDefaults(
     const event = { kind: "appendEvent", severity: "info", event: "shard.defaults", subject: "" } as const;
     await master.store.commit({ ...event, text: `${textOf(defaults)}: ${why}`, atMs: env.wallClockMs() });
   }
-  return { ...defaults, placement: [...defaults.placement] };
+  return defaults;
 }
 
 function textOf({ voters, nonVotings, witnesses, placement }: ShardDefaults): string {

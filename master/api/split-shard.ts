@@ -1,24 +1,18 @@
 /** The admin call that splits one shard. The planner carries out the split (master/plan/split). */
 import { OpError } from "../../shared/errors.js";
 import { riskLines } from "../../shared/text/refusal.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { Received } from "../../shared/wire/index.js";
 import { findSplitThatRetiredShard, slotsByShard } from "../db/index.js";
 import { planRequestedSplit } from "../plan/index.js";
-import { type AuditFields, formatAuditReason } from "./audit.js";
+import { formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
-
-interface SplitRequest extends AuditFields {
-  readonly shardId: ShardId;
-  readonly dryRun: boolean;
-  readonly allowPause: boolean;
-}
 
 /**
  * Starts the split of a shard. Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_REJECTED, DL_ERR_OPERATION_OPEN,
  * DL_ERR_VERSION below feature level 4, and with DL_ERR_UNSAFE if the split would pause the shard for long, unless
  * `allowPause` is set.
  */
-export async function splitShard({ master, view }: AdminContext, request: SplitRequest) {
+export async function splitShard({ master, view }: AdminContext, request: Received.SplitShardRequest) {
   const { shardId, dryRun, allowPause } = request;
   const { db } = view;
   if (db.shards.get(shardId)?.tombstone !== false) {

@@ -2,11 +2,11 @@
  * Answers a RestoreCopy call with `replace`. The restore first goes into a copy under a temporary name. When the copy
  * is complete, the call begins the replacement, and later calls report its progress.
  */
-import type { RestoringShard } from "../../shared/client/masters/backup-calls.js";
 import { OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage } from "../../shared/types/storage.js";
+import type { Received } from "../../shared/wire/index.js";
 import {
   copyShardIdOf,
   describeTenant,
@@ -40,7 +40,7 @@ export interface ReplacementContext {
   readonly replacer: Replacer;
   readonly reason: string;
   /** Starts or continues the restore of a copy with this spec, without finishing it. */
-  readonly restoreCopy: (spec: ShardSpec) => Promise<{ readonly shards: RestoringShard[] }>;
+  readonly restoreCopy: (spec: ShardSpec) => Promise<{ readonly shards: Received.CopyShard[] }>;
 }
 
 /**

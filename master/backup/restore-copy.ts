@@ -9,13 +9,14 @@
 
 import { createHash } from "node:crypto";
 import { readSnapshotLogIndex, rewriteSnapshotForRestore } from "../../nodehost/backups.js";
-import type { BackupCalls, KeyspaceRestoreRequest, RestoringShard } from "../../shared/client/masters/backup-calls.js";
+import type { BackupCalls, KeyspaceRestoreRequest } from "../../shared/client/masters/backup-calls.js";
 import type { ShardDefaults } from "../../shared/client/masters/master-types.js";
 import { firstSlotOfNthEqualRange } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, storageOfApp } from "../../shared/types/storage.js";
+import type { Received } from "../../shared/wire/index.js";
 import type { MasterStateView, ShardSpec } from "../db/index.js";
 import { type UploadContext, uploadShardExport } from "./export-upload.js";
 import { requireKeyspaceInBackup, type StoredBackup } from "./stored-backup.js";
@@ -203,8 +204,8 @@ async function movedOf({ backup, original, request, holdsObjects }: PreparedRest
 async function send(
   context: RestoreContext,
   copy: PreparedRestore,
-  all: readonly RestoringShard[],
-  shard: RestoringShard,
+  all: readonly Received.CopyShard[],
+  shard: Received.CopyShard,
 ): Promise<void> {
   const { backup, original, holdsObjects } = copy;
   const { shardId, replicaId, dataSetId, apiAddress } = shard;

@@ -395,7 +395,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
     voters: spec.voters,
     nonVotings: spec.nonVotings,
     witnesses: spec.witnesses,
-    placement: [...spec.placement],
+    placement: spec.placement,
     holdUntilMs: shard.holdUntilMs > view.wallClockMs ? shard.holdUntilMs : 0,
     state,
     reason,
@@ -410,8 +410,8 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
     writeRefusal: refusal,
     appFailure,
     crowdedLabel: view.crowded?.get(shardId)?.label ?? "",
-    ...(load === undefined ? {} : { load }),
-    ...(assigned && { limits: roundedShareOfLimits(assigned) }),
+    load,
+    limits: assigned && roundedShareOfLimits(assigned),
   };
 }
 

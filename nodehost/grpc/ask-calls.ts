@@ -43,8 +43,7 @@ export function createAskHostHandlers(
   };
   return {
     async askHost({ hostId }) {
-      const answer = hostId === "" ? ownAnswer() : await peerAnswer(hostId);
-      return { ...answer, replicas: [...answer.replicas] };
+      return hostId === "" ? ownAnswer() : await peerAnswer(hostId);
     },
   };
 }

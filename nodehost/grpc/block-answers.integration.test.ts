@@ -11,13 +11,9 @@ import { unwrapAnswer } from "../../shared/objects/handle.js";
 import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { CallBatch, ObjectCall } from "../../shared/objects/port.js";
 import { CallMemoryBudget } from "../../shared/wire/call-memory.js";
-import {
-  CALLS_STREAM_METHOD,
-  type OutgoingAnswer,
-  type OutgoingCallBlock,
-  type OutgoingCallsReply,
-} from "../../shared/wire/calls.js";
+import { CALLS_STREAM_METHOD } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
+import type { Sent } from "../../shared/wire/index.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { defineObject, encodeValue, isRefusal, objectApp, objectCalls, Refusal } from "../objects.js";
@@ -182,12 +178,12 @@ test("a block reaches no operation and no page's type, and a malformed one start
   });
   assert.equal((await once(stream, "data"))[0].takesBlocks, true);
   let id = 0;
-  const errorOf = async (call: ObjectCall, change: OutgoingCallBlock = {}) => {
+  const errorOf = async (call: ObjectCall, change: Sent.ObjectBlockRequest = {}) => {
     const packer = new CallPacker();
     packer.add(call);
     const objectBlock = { shardId: 1, client: "c", caller: "ann", count: 1, calls: packer.finish(), ...change };
     stream.write({ calls: [{ id: ++id, objectBlock }] });
-    const [{ answers }] = (await once(stream, "data")) as [OutgoingCallsReply];
+    const [{ answers }] = (await once(stream, "data")) as [Sent.CallsReply];
     return [answers?.[0]?.error?.code, answers?.[0]?.position];
   };
   assert.deepEqual(await errorOf(encodeShardOperationCall(1, "status", undefined)), ["DL_ERR_INVALID_ARGUMENT", 1]);
@@ -200,7 +196,7 @@ test("a block reaches no operation and no page's type, and a malformed one start
 test("the queries of a block stop while their answers are unread, and all memory comes back", async () => {
   const memory = new CallMemoryBudget(undefined, 4 * LIMITS.connectionCallBytesMin);
   const connection = {};
-  const queued: { answer: OutgoingAnswer; end: () => void }[] = [];
+  const queued: { answer: Sent.Answer; end: () => void }[] = [];
   const stream: CallBlockStream = {
     queue: (answer, bytes) => void queued.push({ answer, end: () => bytes.end() }),
     onPacked() {},

@@ -11,12 +11,12 @@ import type { BatchCallRef, CallBatch, ObjectAnswer, ObjectCall } from "../../sh
 import type { ValueWriter } from "../../shared/objects/value.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
-import type { OutgoingAnswer } from "../../shared/wire/calls.js";
+import type { Sent } from "../../shared/wire/index.js";
 
 /** The call stream on which a block (a batch of object calls) has arrived. */
 export interface CallBlockStream {
   /** Queues an answer that completes `calls` calls. */
-  queue(answer: OutgoingAnswer, memory: CallMemoryAccount, calls: number): void;
+  queue(answer: Sent.Answer, memory: CallMemoryAccount, calls: number): void;
   /**
    * Called when the block has begun to pack answers into a shared buffer. The stream must call the block's `flush`
    * before it queues or sends any other answer.
@@ -24,7 +24,7 @@ export interface CallBlockStream {
   onPacked(block: BlockAnswers): void;
   /** Records the latency of answered calls. */
   onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void;
-  errorOf(error: unknown): NonNullable<OutgoingAnswer["error"]>;
+  errorOf(error: unknown): Sent.ErrorDetail;
 }
 
 /** A received block of calls: its stream, its id in that stream, and the time at which the block was started. */

@@ -34,7 +34,7 @@ import { REAL_CLIENT_ENV } from "../../shared/env/plain-env.js";
 import { hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { DEPLOYMENT_METADATA_KEY, type OutgoingAnswer, type OutgoingForwardRequest } from "../../shared/wire/index.js";
+import { DEPLOYMENT_METADATA_KEY, type Received, type Sent } from "../../shared/wire/index.js";
 import type { RegistryFeed } from "../background/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
@@ -132,9 +132,9 @@ export class CallForwarder {
    * this host, which happens if the caller knows this host under another address.
    */
   async forwardTo(
-    { address, objectCall, objectList }: OutgoingForwardRequest,
+    { address, objectCall, objectList }: Received.ForwardRequest,
     metadata: Metadata,
-  ): Promise<OutgoingAnswer | undefined> {
+  ): Promise<Sent.Answer | undefined> {
     const { now, hostId, registry } = this.#options;
     const request = objectCall ?? objectList;
     if (!request)
@@ -143,7 +143,7 @@ export class CallForwarder {
       });
     if (metadata.get(FORWARDED_METADATA_KEY).length > 0)
       throw new OpError("DL_ERR_INVALID_OPERATION", "the call was already forwarded, and cannot be forwarded again");
-    const shardId = request.shardId ?? 0;
+    const { shardId } = request;
     const givenMs = request.timeoutMs || DEFAULT_TIMEOUT_MS;
     // The margin lets this host report that the target is silent before the caller times out.
     const endMs = now() + givenMs - Math.min(ANSWER_GRACE_MS, givenMs / 2);

@@ -11,7 +11,7 @@ import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import { CallMemoryBudget } from "../../shared/wire/call-memory.js";
-import { CALLS_STREAM_METHOD, type OutgoingAnswer, type OutgoingCallsReply } from "../../shared/wire/index.js";
+import { CALLS_STREAM_METHOD, messages, type Sent } from "../../shared/wire/index.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { CALL_START_BUDGET_MS, CONSECUTIVE_CALLS_PER_STREAM } from "./call-start-scheduler.js";
@@ -163,13 +163,13 @@ test("a client that does not read replies is refused before its reads fill the m
   const { path, requestSerialize, responseDeserialize } = CALLS_STREAM_METHOD;
   const stream = raw.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, new Metadata());
   stream.on("error", () => {});
-  await new Promise<OutgoingCallsReply>((resolve) => stream.once("data", resolve));
+  await new Promise<Sent.CallsReply>((resolve) => stream.once("data", resolve));
   stream.pause();
   const calls = Array.from({ length: 1_000 }, (_, i) => ({ id: 1 + i, read: { shardId: 1 } }));
   stream.write({ calls });
   await client.propose(1, "x", LONG_TIMEOUT);
-  const ended = new Map<number, OutgoingAnswer>();
-  stream.on("data", ({ answers }: OutgoingCallsReply) => {
+  const ended = new Map<number, Sent.Answer>();
+  stream.on("data", ({ answers }: Sent.CallsReply) => {
     for (const answer of answers ?? []) if (answer.more !== true) ended.set(answer.id ?? 0, answer);
   });
   await eventually("lookups end", async () => {
@@ -309,7 +309,7 @@ test("the event loop gets a turn between the calls of a burst, and all of them a
   );
   stream.on("error", () => {});
   const answered: unknown[] = [];
-  stream.on("data", ({ answers }: OutgoingCallsReply) => answered.push(...(answers ?? []).map(({ id }) => id)));
+  stream.on("data", ({ answers }: Sent.CallsReply) => answered.push(...(answers ?? []).map(({ id }) => id)));
   const commands = new Array<Uint8Array>(CONSECUTIVE_CALLS_PER_STREAM).fill(new Uint8Array(0));
   const ids = Array.from({ length: 14 }, (_, i) => 1 + i);
   for (const part of [ids.slice(0, 7), ids.slice(7)])
@@ -389,6 +389,7 @@ test("the calls that a client has shed are counted, and invalid counts are ignor
   const streams = new CallStreams({ calls: { propose: unused, proposeBatch: unused, read: unused }, env, meter });
   const duplex = Object.assign(new PassThrough({ objectMode: true }), { metadata: new Metadata(), write: () => true });
   streams.serve(duplex);
-  duplex.emit("data", { shed: [{ shardId: 4, calls: 30 }, { shardId: 4, calls: 2 ** 60 }, { calls: 1 }, {}] });
+  const shed = [{ shardId: 4, calls: 30 }, { shardId: 4, calls: 2 ** 60 }, { calls: 1 }, {}];
+  duplex.emit("data", messages.CallsRequest.fromObject({ shed }));
   assert.deepEqual(meter.rejected, { host: 0, client: 30 });
 });

@@ -14,16 +14,9 @@ import type { CallScheduler } from "../../shared/scheduling/call-scheduler.js";
 import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import { isSafeUint, type ShardId, type TimeMs } from "../../shared/types/ids.js";
 import { type CallMemoryAccount, CallMemoryBudget } from "../../shared/wire/call-memory.js";
-import {
-  callPayloadBytes,
-  type IncomingCall,
-  type OutgoingAnswer,
-  type OutgoingCallBlock,
-  type OutgoingCallsReply,
-  type OutgoingCallsRequest,
-  openCallSlotsOf,
-} from "../../shared/wire/calls.js";
+import { callPayloadBytes, openCallSlotsOf } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
+import type { Received, Sent } from "../../shared/wire/index.js";
 import type { BlockAnswers, CallBlockStream } from "./block-answers.js";
 import { CallStartScheduler, CONSECUTIVE_CALLS_PER_STREAM } from "./call-start-scheduler.js";
 import { CallWindow, OPEN_CALLS_LIMIT_MIN } from "./call-window.js";
@@ -51,7 +44,7 @@ const IDLE_MS = 2_000;
 const LEAVE_MS = 400;
 
 /** The host's end of a call stream. */
-export type CallsDuplex = Pick<ServerDuplexStream<OutgoingCallsRequest, OutgoingCallsReply>, "metadata" | "write"> &
+export type CallsDuplex = Pick<ServerDuplexStream<Received.CallsRequest, Sent.CallsReply>, "metadata" | "write"> &
   Pick<NodeJS.ReadWriteStream, "on" | "pause" | "resume" | "end">;
 
 /** The dependencies of `CallStreams`: the services that execute calls, and the host's limits. */
@@ -139,7 +132,7 @@ export class CallStreams {
 
 /** An answer that is queued until the connection accepts it. */
 interface Waiting {
-  readonly answer: OutgoingAnswer;
+  readonly answer: Sent.Answer;
   readonly memory: CallMemoryAccount;
   readonly size: number;
   /** The number of open calls that this answer completes. */
@@ -202,7 +195,7 @@ class CallStream implements CallBlockStream {
   }
 
   begin(): void {
-    this.#duplex.on("data", (message: OutgoingCallsRequest) => this.#take(message));
+    this.#duplex.on("data", (message: Received.CallsRequest) => this.#take(message));
     this.#duplex.on("drain", () => {
       this.#isFull = false;
       this.#schedule();
@@ -238,13 +231,13 @@ class CallStream implements CallBlockStream {
    * Starts the calls of a message. While some of these calls wait for a later event loop iteration, the stream is
    * paused, so that few further messages are decoded.
    */
-  #take(message: OutgoingCallsRequest): void {
-    const calls = message.calls ?? [];
-    for (const { shardId, calls: shed } of message.shed ?? []) {
+  #take(message: Received.CallsRequest): void {
+    const { calls } = message;
+    for (const { shardId, calls: shed } of message.shed) {
       if (shardId && shed && isSafeUint(shardId) && isSafeUint(shed))
         this.#options.meter?.addRejected(shardId, shed, "client");
     }
-    if (message.slowShardIds?.length && !this.#isFull && !this.#isEnded)
+    if (message.slowShardIds.length > 0 && !this.#isFull && !this.#isEnded)
       this.#send([], false, this.#waits.report(message.slowShardIds, this.#options.env.now()));
     let next = 0;
     let isDone = false;
@@ -257,7 +250,7 @@ class CallStream implements CallBlockStream {
       for (let call = calls[next]; call !== undefined && !this.#isLeaving && !this.#isEnded; call = calls[++next]) {
         if (weight >= CONSECUTIVE_CALLS_PER_STREAM) return true;
         weight += openCallSlotsOf(call);
-        this.#lastId = Math.max(this.#lastId, call.id ?? 0);
+        this.#lastId = Math.max(this.#lastId, call.id);
         if (call.objectBlock) this.#runBlock(call, call.objectBlock, sinceMs);
         else void this.#run(call, sinceMs);
       }
@@ -269,13 +262,13 @@ class CallStream implements CallBlockStream {
   }
 
   /** Executes one call and queues its answer. Never rejects. */
-  async #run(call: IncomingCall, sinceMs: TimeMs): Promise<void> {
+  async #run(call: Received.Call, sinceMs: TimeMs): Promise<void> {
     const memory = this.#memory.sibling();
     const { calls, objects } = this.#options;
     const { metadata } = this.#duplex;
     const limit = { bytes: memory, metadata };
-    const id = call.id ?? 0;
-    let answer: OutgoingAnswer;
+    const { id } = call;
+    let answer: Sent.Answer;
     try {
       this.#admit(1, callPayloadBytes(call), memory);
       if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
@@ -294,9 +287,9 @@ class CallStream implements CallBlockStream {
   }
 
   /** Starts the calls of a block (a batch of object calls), or refuses all of them. */
-  #runBlock(call: IncomingCall, request: OutgoingCallBlock, sinceMs: TimeMs): void {
+  #runBlock(call: Received.Call, request: Received.ObjectBlockRequest, sinceMs: TimeMs): void {
     const { objects } = this.#options;
-    const block = { stream: this, id: call.id ?? 0, sinceMs, memory: this.#memory.sibling() };
+    const block = { stream: this, id: call.id, sinceMs, memory: this.#memory.sibling() };
     const count = openCallSlotsOf(call);
     try {
       this.#admit(count, callPayloadBytes(call), block.memory);
@@ -347,7 +340,7 @@ class CallStream implements CallBlockStream {
     block?.flush();
   }
 
-  queue(answer: OutgoingAnswer, memory: CallMemoryAccount, calls: number): void {
+  queue(answer: Sent.Answer, memory: CallMemoryAccount, calls: number): void {
     this.#queuePacked();
     if (this.#isEnded) {
       memory.end();
@@ -374,7 +367,7 @@ class CallStream implements CallBlockStream {
 
   #flush(): void {
     while (!this.#isFull && !this.#isEnded && this.#answers.length + this.#large.length > 0) {
-      const message: OutgoingAnswer[] = [];
+      const message: Sent.Answer[] = [];
       let bytes = 0;
       for (const { answer, memory, size, calls } of this.#answers) {
         if (bytes > MESSAGE_BYTES) break;
@@ -391,7 +384,7 @@ class CallStream implements CallBlockStream {
   }
 
   /** Adds the next part of one large answer to the message. Large answers are served round-robin. */
-  #addPart(message: OutgoingAnswer[]): void {
+  #addPart(message: Sent.Answer[]): void {
     const waiting = this.#large.shift();
     if (waiting === undefined) return;
     const { answer, memory, sent } = waiting;
@@ -407,7 +400,7 @@ class CallStream implements CallBlockStream {
     memory.end();
   }
 
-  #send(answers: OutgoingAnswer[], takesBlocks = false, waits: OutgoingCallsReply["waits"] = null): void {
+  #send(answers: Sent.Answer[], takesBlocks = false, waits: Sent.CallsReply["waits"] = null): void {
     const windowCalls = this.#share();
     // Expensive calls can shrink the host's window (limit on open calls) below OPEN_CALLS_LIMIT_MIN, and do so
     // abruptly, while a client's burst of calls is already in flight. So the client is told its share of the small
@@ -447,11 +440,11 @@ function notImplemented(): OpError {
  * Returns the shard of a call. Returns 0 for a forwarded object call, whose latency says nothing about the local
  * replica.
  */
-function shardIdOf({ propose, read, proposeBatch, objectCall, objectList }: IncomingCall): ShardId {
+function shardIdOf({ propose, read, proposeBatch, objectCall, objectList }: Received.Call): ShardId {
   return (propose ?? read ?? proposeBatch ?? objectCall ?? objectList)?.shardId ?? 0;
 }
 
-function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: OutgoingAnswer): number {
+function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: Sent.Answer): number {
   if (objectBlock) return objectBlock.answers?.length ?? 0;
   if (proposeBatch) return (proposeBatch.results ?? []).reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
   if (objectList) return (objectList.keys ?? []).reduce((sum, key) => sum + key.length, 0);

@@ -11,7 +11,6 @@ import type { Ancestry } from "../../shared/types/deployment.js";
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
-  ancestryToWire,
   CALLS_STREAM_METHOD,
   createGrpcHandlers,
   GRPC_MESSAGE_SIZE_OPTIONS,
@@ -21,6 +20,7 @@ import {
   nodeHostInfoToWire,
   presenceQueryFromWire,
   presenceToWire,
+  type Received,
   registryChangeToWire,
 } from "../../shared/wire/index.js";
 import { membersFromWire } from "../../shared/wire/membership-codec.js";
@@ -218,7 +218,7 @@ function handlers(
       return { presence: presenceToWire(await registry.presenceOf(presenceQueryFromWire(query))) };
     },
     async ping() {
-      return { deploymentId: deploymentId(), ancestry: ancestryToWire(ancestry.current) };
+      return { deploymentId: deploymentId(), ancestry: ancestry.current };
     },
   };
 }
@@ -236,19 +236,12 @@ async function* untilAborted<T>(source: AsyncIterable<T>, signal: AbortSignal): 
   }
 }
 
-interface SettingsOnWire {
-  readonly electionTicks?: number | null;
-  readonly heartbeatTicks?: number | null;
-  readonly snapshotEntries?: number | null;
-  readonly compactionOverhead?: number | null;
-}
-
 /** Fields that are absent or 0 on the wire keep the host's defaults. */
-function settingsOf(settings: SettingsOnWire | null | undefined): Partial<ReplicaSettings> {
+function settingsOf(settings: Received.ReplicaSettings | null): Partial<ReplicaSettings> {
   const given: { -readonly [K in keyof ReplicaSettings]?: number } = {};
   for (const key of ["electionTicks", "heartbeatTicks", "snapshotEntries", "compactionOverhead"] as const) {
     const value = settings?.[key];
-    if (typeof value === "number" && value > 0) given[key] = value;
+    if (value) given[key] = value;
   }
   return given;
 }
@@ -290,7 +283,7 @@ function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCa
       const call = toRemoteCallOptions(timeoutMs, { signal });
       const found = await host.queryRaftLog(shardId, firstIndex, lastIndex, bytes, call);
       const entries = found.entries.map(({ index, term, type, cmd: command, session }) => {
-        return { index, term, type, command, clientId: session?.clientId ?? "", seriesId: session?.seriesId ?? 0 };
+        return { index, term, type, command, clientId: session?.clientId, seriesId: session?.seriesId };
       });
       const { firstIndex: first, lastIndex: last, code } = found;
       return { outOfRange: code === "outOfRange", firstIndex: first, lastIndex: last, entries };
@@ -301,7 +294,7 @@ function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCa
     async getStateHash({ shardId, index, readData }) {
       const { replicaId } = host.getShardInfo(shardId, { skipStateHash: true });
       const data = readData ? host.readDataAt(shardId, index) : undefined;
-      return { replicaId, ...host.stateAt(shardId, index), data: data?.kind ?? "", dataProblem: data?.problem ?? "" };
+      return { replicaId, ...host.stateAt(shardId, index), data: data?.kind, dataProblem: data?.problem };
     },
     async requestSnapshot(request, { signal }) {
       const { shardId, compactionOverhead, timeoutMs, exportPath, stale } = request;

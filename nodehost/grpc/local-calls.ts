@@ -12,8 +12,8 @@ import { inputToBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MemoryLimitedQueryExecutor } from "../../shared/objects/port.js";
-import type { SessionState } from "../../shared/types/session.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
+import type { Received, Sent } from "../../shared/wire/index.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { CallOptions } from "../api/options/call-options.js";
 import { resolveCallTimeoutMs } from "../api/options/options.js";
@@ -38,73 +38,6 @@ export interface GrpcCallContext {
   readonly bytes: Pick<CallMemoryAccount, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
 }
 
-/** A message as its sender may write it: every field may be absent or null. */
-export type NullableFields<T> = { readonly [K in keyof T]?: T[K] | null };
-/** A client's session, as a gRPC request carries it. */
-export type SessionOnWire = NullableFields<SessionState & { appliesBatches: boolean }>;
-/** The request that proposes one command. */
-export type ProposeRequestOnWire = NullableFields<{
-  shardId: number;
-  command: Uint8Array;
-  session: SessionOnWire;
-  timeoutMs: number;
-  atCommit: boolean;
-}>;
-/** The request that proposes several commands to one shard. */
-export type BatchProposalRequestOnWire = NullableFields<{
-  shardId: number;
-  commands: readonly Uint8Array[];
-  timeoutMs: number;
-}>;
-/** The request that runs a query on a shard. */
-export type ReadRequestOnWire = NullableFields<{
-  shardId: number;
-  query: Uint8Array;
-  consistency: number;
-  timeoutMs: number;
-  maxAgeMs: number;
-}>;
-
-/** The request that starts a watch of a query. */
-export type WatchRequestOnWire = NullableFields<{
-  shardId: number;
-  query: Uint8Array;
-  afterIndex: number;
-  timeoutMs: number;
-}>;
-/** The request that opens a session. */
-export type OpenSessionRequestOnWire = NullableFields<{ shardId: number; timeoutMs: number; forBatches: boolean }>;
-/** The request that closes a session. */
-export type CloseSessionRequestOnWire = NullableFields<{ session: SessionOnWire; timeoutMs: number }>;
-
-/** The reply to a proposal: the command's result and log index, and the shard's leader. */
-export interface ProposeReply {
-  readonly value: number;
-  readonly data: Uint8Array;
-  readonly index: number;
-  readonly leaderReplicaId: number;
-  readonly leaderTerm: number;
-}
-
-/** The reply to a batch of proposals, with one result per command. */
-export interface BatchProposalReply {
-  readonly results: { value: number; data: Uint8Array; index: number }[];
-}
-
-/** The reply to a read. `found` is false if the query returned nothing. */
-export interface ReadReply {
-  readonly data: Uint8Array;
-  readonly applied: number;
-  readonly found: boolean;
-}
-
-/** One answer of a watch, with its log index. */
-export interface WatchReply {
-  readonly data: Uint8Array;
-  readonly index: number;
-  readonly found: boolean;
-}
-
 /** Serves the proposals, reads, watches and sessions of gRPC clients with this host's replicas. */
 export class LocalCalls {
   readonly #host: HostCalls;
@@ -121,9 +54,8 @@ export class LocalCalls {
     this.#mayLog = createOncePerMinuteLogLimiter(env.now);
   }
 
-  async propose(request: ProposeRequestOnWire, limit: GrpcCallContext): Promise<ProposeReply> {
-    const { timeoutMs, command, atCommit } = request;
-    const shardId = request.shardId ?? 0;
+  async propose(request: Received.ProposeRequest, limit: GrpcCallContext): Promise<Sent.ProposeReply> {
+    const { shardId, timeoutMs, command, atCommit } = request;
     throwIfObjectShard(this.#host, shardId);
     const session = sessionFromWire(request.session) ?? this.#host.getNoOPSession(shardId);
     if (session.shardId !== shardId) {
@@ -132,13 +64,9 @@ export class LocalCalls {
     }
     // `atCommit` asks for an answer as soon as the command is committed. Honor it only if there is no session: the
     // session check can still reject a committed command when it is applied.
-    const notifyCommit = atCommit === true && session.isNoOp;
+    const notifyCommit = atCommit && session.isNoOp;
     const options = toRemoteCallOptions(timeoutMs, limit);
-    const state = this.#host.propose(
-      session,
-      command ?? NOTHING,
-      notifyCommit ? { notifyCommit, ...options } : options,
-    );
+    const state = this.#host.propose(session, command, notifyCommit ? { notifyCommit, ...options } : options);
     const outcome = await (notifyCommit ? state.committed : state.completed);
     const { result, index } = outcome.code === "committed" ? outcome : throwUnlessCompleted(outcome);
     const leader = this.#registry.leaderOf(shardId);
@@ -147,23 +75,21 @@ export class LocalCalls {
   }
 
   async proposeBatch(
-    request: BatchProposalRequestOnWire,
+    request: Received.ProposeBatchRequest,
     limit: Pick<GrpcCallContext, "signal">,
-  ): Promise<BatchProposalReply> {
+  ): Promise<Sent.ProposeBatchReply> {
     const { commands, timeoutMs } = request;
-    const session = this.#host.getNoOPSession(request.shardId ?? 0);
+    const session = this.#host.getNoOPSession(request.shardId);
     throwIfObjectShard(this.#host, session.shardId);
-    const state = this.#host.proposeBatch(session, commands ?? [], toRemoteCallOptions(timeoutMs, limit));
+    const state = this.#host.proposeBatch(session, commands, toRemoteCallOptions(timeoutMs, limit));
     const { results, index } = throwUnlessCompleted(await state.completed);
     // Only the index of the last entry is known.
     return { results: (results ?? []).map((r, i, all) => resultToWire(r, i === all.length - 1 ? index : 0)) };
   }
 
-  async read(request: ReadRequestOnWire, limit: GrpcCallContext): Promise<ReadReply> {
-    const { consistency, timeoutMs, maxAgeMs } = request;
-    const shardId = request.shardId ?? 0;
-    const options = { maxAgeMs: maxAgeMs || 0, anyReplica: true, ...toRemoteCallOptions(timeoutMs, limit) };
-    const query = request.query ?? NOTHING;
+  async read(request: Received.ReadRequest, limit: GrpcCallContext): Promise<Sent.ReadReply> {
+    const { shardId, query, consistency, timeoutMs, maxAgeMs } = request;
+    const options = { maxAgeMs, anyReplica: true, ...toRemoteCallOptions(timeoutMs, limit) };
     const cold = this.#host.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
     const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndexFor(shardId, query, options);
@@ -189,20 +115,19 @@ export class LocalCalls {
    * Starts a watch. It ends with an error, or when the signal of `limit` aborts. The iterator keeps no reference to a
    * reply that it has returned, so the reply's memory can be freed.
    */
-  watch(request: WatchRequestOnWire, limit: GrpcCallContext): AsyncIterator<WatchReply> {
-    const { query, afterIndex, timeoutMs } = request;
-    const shardId = request.shardId ?? 0;
+  watch(request: Received.WatchRequest, limit: GrpcCallContext): AsyncIterator<Sent.WatchReply> {
+    const { shardId, query, afterIndex, timeoutMs } = request;
     const lookUp: MemoryLimitedQueryExecutor = (find) => limit.bytes.lookUp(find);
-    const options = { ...toRemoteCallOptions(timeoutMs, limit), after: afterIndex ?? 0, lookUp };
+    const options = { ...toRemoteCallOptions(timeoutMs, limit), after: afterIndex, lookUp };
     const watch = holdsObjects(this.#host, shardId)
-      ? this.#objects.watch(shardId, query ?? NOTHING, options, limit.metadata)
-      : this.#host.watch(shardId, query ?? NOTHING, options);
+      ? this.#objects.watch(shardId, query, options, limit.metadata)
+      : this.#host.watch(shardId, query, options);
     const values = watch[Symbol.asyncIterator]();
     const leave = async (): Promise<IteratorReturnResult<undefined>> => {
       await values.return?.();
       return { done: true, value: undefined };
     };
-    const next = async (): Promise<IteratorResult<WatchReply>> => {
+    const next = async (): Promise<IteratorResult<Sent.WatchReply>> => {
       try {
         const step = await values.next();
         return step.done === true ? step : { value: { ...foundToWire(step.value.value), index: step.value.index } };
@@ -214,9 +139,8 @@ export class LocalCalls {
     return { next, return: leave };
   }
 
-  async openSession(request: OpenSessionRequestOnWire, limit: GrpcCallContext): Promise<SessionOnWire> {
-    const shardId = request.shardId ?? 0;
-    const forBatches = request.forBatches === true;
+  async openSession(request: Received.OpenSessionRequest, limit: GrpcCallContext): Promise<Sent.Session> {
+    const { shardId, forBatches } = request;
     if (forBatches && this.#host.machineOf(shardId) !== undefined && !this.#appliesBatches(shardId)) return {};
     const session = await this.#host.syncGetSession(shardId, toRemoteCallOptions(request.timeoutMs, limit));
     const { clientId, seriesId, respondedTo } = session;
@@ -227,7 +151,7 @@ export class LocalCalls {
     return APPLIES_COMMAND_BATCHES in (this.#host.machineOf(shardId) ?? {});
   }
 
-  async closeSession(request: CloseSessionRequestOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
+  async closeSession(request: Received.CloseSessionRequest, limit: GrpcCallContext): Promise<Sent.CloseSessionReply> {
     const session = sessionFromWire(request.session);
     if (session === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no session is given");
     await this.#host.syncCloseSession(session, toRemoteCallOptions(request.timeoutMs, limit));
@@ -247,10 +171,7 @@ export class LocalCalls {
 }
 
 /** Builds the host's `CallOptions` for a call of a remote client, from its timeout and abort signal. */
-export function toRemoteCallOptions(
-  timeoutMs: number | null | undefined,
-  { signal }: Pick<GrpcCallContext, "signal">,
-): CallOptions {
+export function toRemoteCallOptions(timeoutMs: number, { signal }: Pick<GrpcCallContext, "signal">): CallOptions {
   const isRemote = true;
   if (signal === undefined) return timeoutMs ? { timeoutMs, isRemote } : { isRemote };
   return timeoutMs ? { timeoutMs, signal, isRemote } : { signal, isRemote };
@@ -264,7 +185,7 @@ export function throwUnlessCompleted(outcome: RequestResult): RequestResult {
   return outcome;
 }
 
-function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
+function foundToWire(answer: unknown): Sent.ReadReply {
   if (answer === undefined || answer === null) return { data: NOTHING, found: false };
   if (isBytes(answer) || typeof answer === "string") {
     return { data: inputToBytes(answer, "what the app's lookup answers"), found: true };
@@ -273,14 +194,13 @@ function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
   throw new OpError("DL_ERR_INVALID_OPERATION", `${what}, but over gRPC it must return bytes, a string, or nothing`);
 }
 
-function resultToWire(result: Result, index: number): { value: number; data: Uint8Array; index: number } {
+function resultToWire(result: Result, index: number): Sent.ProposeReply {
   return { value: result.value, data: result.data ?? NOTHING, index };
 }
 
 /** Undefined if the request has no session or no client id. */
-function sessionFromWire(wire: SessionOnWire | null | undefined): Session | undefined {
-  const { clientId, shardId, seriesId, respondedTo } = wire ?? {};
-  if (typeof clientId !== "string" || clientId === "") return undefined;
-  const state = { clientId, shardId: shardId ?? 0, seriesId: seriesId ?? 0, respondedTo: respondedTo ?? 0 };
-  return Session.resumeWithin(state, LIMITS.sessionResultsMax);
+function sessionFromWire(wire: Received.Session | null): Session | undefined {
+  if (wire === null || wire.clientId === "") return undefined;
+  const { clientId, shardId, seriesId, respondedTo } = wire;
+  return Session.resumeWithin({ clientId, shardId, seriesId, respondedTo }, LIMITS.sessionResultsMax);
 }

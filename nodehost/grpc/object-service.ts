@@ -23,37 +23,11 @@ import {
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
-import type { OutgoingCallBlock } from "../../shared/wire/calls.js";
-import type { OutgoingAnswer, OutgoingForwardRequest } from "../../shared/wire/index.js";
+import { type Received, type Sent, toPlain } from "../../shared/wire/index.js";
 import type { HostCalls, HostObjectRuntime } from "../api/host-calls.js";
 import type { RegistryFeed } from "../background/registry-feed.js";
 import { BlockAnswers, type ReceivedCallBlock } from "./block-answers.js";
 import type { CallForwarder } from "./call-forwarder.js";
-
-type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
-type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
-
-/** The gRPC request that calls a command or query of an object, or a built-in operation. */
-export type ObjectCallRequestOnWire = Sent<{
-  shardId: number;
-  type: string;
-  key: string;
-  name: string;
-  args: Uint8Array;
-  callId: IdOnWire;
-  caller: string;
-  needsSchema: boolean;
-  isFromServer: boolean;
-  timeoutMs: number;
-}>;
-/** The gRPC request for one page of the keys of an object type in a shard. */
-export type ListObjectsRequestOnWire = Sent<{
-  shardId: number;
-  type: string;
-  after: string;
-  limit: number;
-  timeoutMs: number;
-}>;
 
 interface ObjectLimit {
   readonly metadata: Metadata;
@@ -80,23 +54,14 @@ export class ObjectService {
     this.#options = options;
   }
 
-  async call(request: ObjectCallRequestOnWire, limit: ObjectLimit) {
+  async call(request: Received.ObjectCallRequest, limit: ObjectLimit) {
     const { metadata } = limit;
-    const shardId = request.shardId ?? 0;
-    const { type, key, name, args, callId } = request;
-    const id = callId
-      ? {
-          client: callId.client ?? "",
-          number: callId.number ?? 0,
-          latestMs: callId.latestMs ?? 0,
-          confirmed: callId.confirmed ?? 0,
-          alias: callId.alias ?? "",
-        }
-      : undefined;
+    const { shardId, type, key, name, args, callId, needsSchema } = request;
+    const id = callId ? toPlain.ObjectCallId(callId) : undefined;
     const operation = operationOf(request);
     if (operation === SHARD_OPERATIONS.caller) {
       const value = encodeValue(this.#callerOf(metadata, undefined), "caller");
-      return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
+      return { value };
     }
     demandRoleFor(request, metadata);
     // Check the shard's app first. On a host that has loaded no objects, the call below fails as "not ready", even if
@@ -104,24 +69,14 @@ export class ObjectService {
     // another app.
     if (operation?.checksApp) throwUnlessObjectShard(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
-    const needsSchema = request.needsSchema === true;
-    const call = {
-      shardId,
-      type: type ?? "",
-      key: key ?? "",
-      name: name ?? "",
-      args: args ?? NOTHING,
-      id,
-      caller,
-      needsSchema,
-    };
+    const call = { shardId, type, key, name, args, id, caller, needsSchema };
     const admitted =
       stripOnBehalfTypePrefix(call.type) !== undefined
-        ? asUserCall({ ...call, caller: request.caller ?? "", isFromServer: request.isFromServer === true }, metadata)
+        ? asUserCall({ ...call, caller: request.caller, isFromServer: request.isFromServer }, metadata)
         : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
     const { leaderReplicaId, leaderTerm } = this.#leaderOf(shardId);
-    return { value, refusal: refusal ?? "", index, leaderReplicaId, leaderTerm };
+    return { value, refusal, index, leaderReplicaId, leaderTerm };
   }
 
   /**
@@ -131,16 +86,11 @@ export class ObjectService {
    * built-in operations, whose type is empty, and calls whose type has `ON_BEHALF_TYPE_PREFIX`. A block cannot make
    * either kind of call, because it treats these types like any unknown object type.
    */
-  callAll(request: OutgoingCallBlock, block: ReceivedCallBlock, metadata: Metadata): void {
-    const shardId = request.shardId ?? 0;
-    const header = {
-      shardId,
-      client: request.client ?? "",
-      confirmed: request.confirmed ?? 0,
-      caller: this.#callerOf(metadata, request.caller || undefined),
-      needsSchema: request.needsSchema === true,
-    };
-    const calls = unpackCalls(header, request.count ?? 0, request.calls?.length ? request.calls : NOTHING);
+  callAll(request: Received.ObjectBlockRequest, block: ReceivedCallBlock, metadata: Metadata): void {
+    const { shardId, client, confirmed, needsSchema } = request;
+    const caller = this.#callerOf(metadata, request.caller || undefined);
+    const header = { shardId, client, confirmed, caller, needsSchema };
+    const calls = unpackCalls(header, request.count, request.calls.length > 0 ? request.calls : NOTHING);
     const content = {
       shardId,
       calls,
@@ -155,23 +105,21 @@ export class ObjectService {
     return { leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
   }
 
-  async list(request: ListObjectsRequestOnWire, callLimit: ObjectLimit) {
+  async list(request: Received.ObjectListRequest, callLimit: ObjectLimit) {
     const { shardId, type, after, limit } = request;
-    const listing = { shardId: shardId ?? 0, type: type ?? "", limit: limit ?? 0, ...(after ? { after } : {}) };
+    const listing = { shardId, type, limit, ...(after ? { after } : {}) };
     const caller = this.#callerOf(callLimit.metadata, undefined);
     const options = optionsOf(request, callLimit);
-    return {
-      keys: [...(await this.#objects().list(caller === undefined ? listing : { caller, ...listing }, options))],
-    };
+    return { keys: await this.#objects().list(caller === undefined ? listing : { caller, ...listing }, options) };
   }
 
   /** Forwards a call to a host that the caller cannot reach directly. The target host checks the caller again. */
-  async forward(request: OutgoingForwardRequest, limit: ObjectLimit): Promise<OutgoingAnswer> {
+  async forward(request: Received.ForwardRequest, limit: ObjectLimit): Promise<Sent.Answer> {
     const { objectCall, objectList } = request;
     if (objectCall) demandRoleFor(objectCall, limit.metadata);
     const answer = await this.#options.forwarder.forwardTo(request, limit.metadata);
     if (objectCall) return { objectCall: answer?.objectCall ?? (await this.call(objectCall, limit)) };
-    return { objectList: answer?.objectList ?? (await this.list(objectList ?? {}, limit)) };
+    return { objectList: answer?.objectList ?? (objectList && (await this.list(objectList, limit))) };
   }
 
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
@@ -206,13 +154,13 @@ export class ObjectService {
  * Returns the built-in operation that the request calls. Undefined for an ordinary call of an object, and for an
  * operation that this version does not know.
  */
-function operationOf({ type, name }: Pick<ObjectCallRequestOnWire, "type" | "name">): ShardOperationSpec | undefined {
-  return isShardOperationCall({ type: type ?? "" }) ? findShardOperationSpec(name ?? "") : undefined;
+function operationOf({ type, name }: Received.ObjectCallRequest): ShardOperationSpec | undefined {
+  return isShardOperationCall({ type }) ? findShardOperationSpec(name) : undefined;
 }
 
 /** Throws DL_ERR_PERMISSION_DENIED if the call needs a higher role than "data", and the caller lacks that role. */
-function demandRoleFor(request: ObjectCallRequestOnWire, metadata: Metadata): void {
-  const type = request.type ?? "";
+function demandRoleFor(request: Received.ObjectCallRequest, metadata: Metadata): void {
+  const { type } = request;
   if (stripOnBehalfTypePrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
   if (!isShardOperationCall({ type })) return;
   // An unknown operation needs "admin", because this host may forward it to a host of a later version. That host knows
@@ -268,7 +216,7 @@ export function throwIfObjectShard(host: Pick<HostCalls, "machineOf">, shardId: 
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);
 }
 
-function optionsOf({ timeoutMs }: { readonly timeoutMs?: number | null }, { bytes }: ObjectLimit): ObjectCallOptions {
+function optionsOf({ timeoutMs }: { readonly timeoutMs: number }, { bytes }: ObjectLimit): ObjectCallOptions {
   const lookUp: ObjectCallOptions["lookUp"] = (find) => bytes.lookUp(find, sizeOf);
   return timeoutMs ? { timeoutMs, lookUp } : { lookUp };
 }

@@ -1,28 +1,15 @@
 /** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
 
 import { createCallTimeLimits, type HostCallSender, LatestValue } from "../../shared/client/port.js";
-import { NODE_HOST_SERVICE, type OutgoingAnswer } from "../../shared/wire/index.js";
+import { NODE_HOST_SERVICE, type Received, type Sent } from "../../shared/wire/index.js";
 import type { CallForwarder } from "./call-forwarder.js";
-import type {
-  BatchProposalRequestOnWire,
-  CloseSessionRequestOnWire,
-  GrpcCallContext,
-  LocalCalls,
-  NullableFields,
-  OpenSessionRequestOnWire,
-  ProposeRequestOnWire,
-  ReadRequestOnWire,
-  WatchReply,
-  WatchRequestOnWire,
-} from "./local-calls.js";
+import type { GrpcCallContext, LocalCalls } from "./local-calls.js";
 
-type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<OutgoingAnswer[Kind]>;
 type RemoteCall<T> = (link: HostCallSender, timeoutMs: number) => Promise<T>;
 
 const NOTHING = new Uint8Array(0);
 
-type Relayed = Omit<WatchReply, "data"> & { data: Uint8Array };
-type Replies = AsyncIterator<NullableFields<WatchReply>>;
+type Replies = AsyncIterator<Sent.WatchReply>;
 
 /** Serves proposals, reads, watches and sessions with the local replica, or else forwards them to another host. */
 export class RoutedCalls {
@@ -34,44 +21,40 @@ export class RoutedCalls {
     this.#forwarder = forwarder;
   }
 
-  async propose(request: ProposeRequestOnWire, limit: GrpcCallContext): Promise<Reply<"propose">> {
+  async propose(request: Received.ProposeRequest, limit: GrpcCallContext): Promise<Sent.ProposeReply> {
     try {
       return await this.#local.propose(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
         const question = { propose: { ...request, timeoutMs } };
-        return (
-          (await link.ask(request.shardId ?? 0, question, createCallTimeLimits(timeoutMs, limit.signal))).propose ?? {}
-        );
+        return (await link.ask(request.shardId, question, createCallTimeLimits(timeoutMs, limit.signal))).propose ?? {};
       });
     }
   }
 
-  async proposeBatch(request: BatchProposalRequestOnWire, limit: GrpcCallContext): Promise<Reply<"proposeBatch">> {
+  async proposeBatch(request: Received.ProposeBatchRequest, limit: GrpcCallContext): Promise<Sent.ProposeBatchReply> {
     try {
       return await this.#local.proposeBatch(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
-        const question = { proposeBatch: { ...request, commands: [...(request.commands ?? [])], timeoutMs } };
+        const question = { proposeBatch: { ...request, timeoutMs } };
         return (
-          (await link.ask(request.shardId ?? 0, question, createCallTimeLimits(timeoutMs, limit.signal)))
-            .proposeBatch ?? {}
+          (await link.ask(request.shardId, question, createCallTimeLimits(timeoutMs, limit.signal))).proposeBatch ?? {}
         );
       });
     }
   }
 
-  async read(request: ReadRequestOnWire, limit: GrpcCallContext): Promise<Reply<"read">> {
+  async read(request: Received.ReadRequest, limit: GrpcCallContext): Promise<Sent.ReadReply> {
     try {
       return await this.#local.read(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
-        let reply: Reply<"read"> = {};
+        let reply: Sent.ReadReply = {};
         // Refuses the answer if there is no memory for it.
         await limit.bytes.lookUp(async () => {
           const question = { read: { ...request, timeoutMs } };
-          reply =
-            (await link.ask(request.shardId ?? 0, question, createCallTimeLimits(timeoutMs, limit.signal))).read ?? {};
+          reply = (await link.ask(request.shardId, question, createCallTimeLimits(timeoutMs, limit.signal))).read ?? {};
           return reply.data;
         });
         return reply;
@@ -83,14 +66,14 @@ export class RoutedCalls {
    * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. The iterator
    * keeps no reference to a reply that it has returned, so the reply's memory can be freed.
    */
-  watch(request: WatchRequestOnWire, limit: GrpcCallContext): AsyncIterable<NullableFields<WatchReply>> {
+  watch(request: Received.WatchRequest, limit: GrpcCallContext): AsyncIterable<Sent.WatchReply> {
     let replies: Replies | undefined;
-    const open = async (opened: Replies): Promise<IteratorResult<NullableFields<WatchReply>>> => {
+    const open = async (opened: Replies): Promise<IteratorResult<Sent.WatchReply>> => {
       const first = await opened.next();
       replies = opened;
       return first;
     };
-    const next = async (): Promise<IteratorResult<NullableFields<WatchReply>>> => {
+    const next = async (): Promise<IteratorResult<Sent.WatchReply>> => {
       if (replies !== undefined) return replies.next();
       try {
         return await open(this.#local.watch(request, limit));
@@ -102,15 +85,12 @@ export class RoutedCalls {
         });
       }
     };
-    const leave = async (): Promise<IteratorResult<NullableFields<WatchReply>>> =>
+    const leave = async (): Promise<IteratorResult<Sent.WatchReply>> =>
       (await replies?.return?.()) ?? { done: true, value: undefined };
     return { [Symbol.asyncIterator]: () => ({ next, return: leave }) };
   }
 
-  async openSession(
-    request: OpenSessionRequestOnWire,
-    limit: GrpcCallContext,
-  ): Promise<NonNullable<CloseSessionRequestOnWire["session"]>> {
+  async openSession(request: Received.OpenSessionRequest, limit: GrpcCallContext): Promise<Sent.Session> {
     try {
       return await this.#local.openSession(request, limit);
     } catch (refusal) {
@@ -124,12 +104,12 @@ export class RoutedCalls {
     }
   }
 
-  async closeSession(request: CloseSessionRequestOnWire, limit: GrpcCallContext): Promise<object> {
+  async closeSession(request: Received.CloseSessionRequest, limit: GrpcCallContext): Promise<object> {
     try {
       return await this.#local.closeSession(request, limit);
     } catch (refusal) {
       const shardId = request.session?.shardId ?? 0;
-      const { timeoutMs = 0 } = request;
+      const { timeoutMs } = request;
       return await this.#forward(refusal, { request: { shardId, timeoutMs }, limit }, (link, leftMs) =>
         link.call(
           NODE_HOST_SERVICE.closeSession,
@@ -142,12 +122,12 @@ export class RoutedCalls {
 
   #forward<T>(
     refusal: unknown,
-    { request, limit }: { readonly request: OpenSessionRequestOnWire; readonly limit: GrpcCallContext },
+    { request, limit }: { readonly request: { shardId: number; timeoutMs: number }; readonly limit: GrpcCallContext },
     call: RemoteCall<T>,
   ): Promise<T> {
     const { signal, metadata } = limit;
     const { timeoutMs, shardId } = request;
-    return this.#forwarder.forward({ shardId: shardId ?? 0, refusal, metadata, timeoutMs, signal }, call);
+    return this.#forwarder.forward({ shardId, refusal, metadata, timeoutMs, signal }, call);
   }
 }
 
@@ -158,9 +138,12 @@ export class RoutedCalls {
  * A reply's data is cleared after delivery. Otherwise its memory would not be freed, because each generator that
  * forwards a reply keeps a reference to that reply while it waits for the next one.
  */
-async function* relay(source: AsyncIterable<Relayed>, limit: GrpcCallContext): AsyncGenerator<WatchReply> {
+async function* relay(
+  source: AsyncIterable<Received.WatchReply>,
+  limit: GrpcCallContext,
+): AsyncGenerator<Sent.WatchReply> {
   const waiting = limit.bytes.sibling();
-  const newest = new LatestValue<Relayed>();
+  const newest = new LatestValue<Received.WatchReply>();
   const read = async (): Promise<void> => {
     for await (const reply of source) {
       waiting.setAnswer(0);

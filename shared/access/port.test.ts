@@ -15,8 +15,7 @@ import {
   createGrpcHandlers,
   errorFromGrpcStatus,
   NODE_HOST_SERVICE,
-  type OutgoingCallsReply,
-  type OutgoingCallsRequest,
+  type Sent,
 } from "../wire/index.js";
 import { Access, type HostChannel, openHostChannel } from "./index.js";
 
@@ -76,7 +75,7 @@ function handlersOf(host: EventTarget): UntypedServiceImplementation {
     (method) => assert.fail(method),
   );
   const calls = (stream: CallsDuplex): void => {
-    stream.on("data", (request: OutgoingCallsRequest) => stream.write({ lastId: request.calls?.[0]?.id ?? 0 }));
+    stream.on("data", (request: Sent.CallsRequest) => stream.write({ lastId: request.calls?.[0]?.id ?? 0 }));
     stream.on("end", () => stream.end()).on("cancelled", () => host.dispatchEvent(new Event("canceled")));
   };
   return { ...methods, calls };
@@ -135,7 +134,7 @@ const CONTRACT: Record<string, (rig: Rig, host: EventTarget) => Promise<void>> =
     const duplex = channel.openCalls(new Metadata());
     const ids: unknown[] = [];
     duplex.write({ calls: [{ id: 1 }] });
-    await new Promise((resolve) => duplex.on("data", ({ lastId }: OutgoingCallsReply) => resolve(ids.push(lastId))));
+    await new Promise((resolve) => duplex.on("data", ({ lastId }: Sent.CallsReply) => resolve(ids.push(lastId))));
     channel.close();
     for (const id of [2, 3, 4, 5]) duplex.write({ calls: [{ id }] });
     duplex.end();

@@ -2,27 +2,11 @@
  * The method `Calls` of proto/nodehost.proto: a long-lived stream that carries many calls and their answers. A call
  * then costs a few bytes of a message, not a separate HTTP/2 stream.
  */
-import type { Writer } from "protobufjs";
-import { drumline } from "#gen/drumline.js";
+import { drumline, type MessageType, type Sent } from "#gen/drumline.js";
 import { LIMITS } from "../limits.js";
-import { decodeProtobuf, type ProtobufDecoder } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
-
-/** One call on the `Calls` stream, as it is sent. */
-export type OutgoingCall = drumline.v1.Call.$Properties;
-/** One call on the `Calls` stream, as it is received. */
-export type IncomingCall = drumline.v1.Call.$Properties;
-/** An object call that one host forwards to another, as it is sent. */
-export type OutgoingForwardRequest = drumline.v1.ForwardRequest.$Properties;
-/** A packed block of object calls, as it is sent. */
-export type OutgoingCallBlock = drumline.v1.ObjectBlockRequest.$Properties;
-/** One message of a client on the `Calls` stream, as it is sent. */
-export type OutgoingCallsRequest = drumline.v1.CallsRequest.$Properties;
-/** One message of a host on the `Calls` stream, as it is sent. */
-export type OutgoingCallsReply = drumline.v1.CallsReply.$Properties;
-/** The answer to one call on the `Calls` stream, as it is sent. */
-export type OutgoingAnswer = drumline.v1.Answer.$Properties;
 
 /** Metadata key with the id of the deployment that the caller intends to reach. */
 export const DEPLOYMENT_METADATA_KEY = "drumline-deployment";
@@ -30,14 +14,7 @@ export const DEPLOYMENT_METADATA_KEY = "drumline-deployment";
 export const FOUNDING_METADATA_KEY = "drumline-founding";
 
 /** Returns the payload size of a call: the bytes of its commands, its query or its arguments. */
-export function callPayloadBytes({
-  propose,
-  proposeBatch,
-  read,
-  objectCall,
-  objectBlock,
-  forward,
-}: Omit<OutgoingCall, "id">): number {
+export function callPayloadBytes({ propose, proposeBatch, read, objectCall, objectBlock, forward }: Sent.Call): number {
   if (objectBlock) return objectBlock.calls?.length ?? 0;
   if (forward) return forward.objectCall?.args?.length ?? 0;
   if (proposeBatch) return (proposeBatch.commands ?? []).reduce((sum, command) => sum + command.length, 0);
@@ -48,27 +25,23 @@ export function callPayloadBytes({
  * Returns how much a call counts against the limit of open calls. A plain call counts as 1. A `proposeBatch` counts as
  * 1 per command, and an `objectBlock`, which packs many object calls, as 1 per packed call.
  */
-export function openCallSlotsOf({ proposeBatch, objectBlock }: Omit<OutgoingCall, "id">): number {
+export function openCallSlotsOf({ proposeBatch, objectBlock }: Sent.Call): number {
   if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);
 }
 
-interface MessageType<T> extends ProtobufDecoder<T> {
-  encode(message: T, writer?: Writer): Writer;
-}
-
-function codec<T>(type: MessageType<T>) {
+function codec<Outgoing, Incoming>(type: MessageType<Outgoing, Incoming>) {
   return {
-    serialize: (value: T): Buffer => {
+    serialize: (value: Outgoing): Buffer => {
       const bytes = type.encode(value).finish();
       return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes);
     },
-    deserialize: (bytes: Buffer): T => decodeProtobuf(type, bytes),
+    deserialize: (bytes: Buffer) => decodeProtobuf(type, bytes),
   };
 }
 
-const request = codec<OutgoingCallsRequest>(v1.CallsRequest);
-const reply = codec<OutgoingCallsReply>(v1.CallsReply);
+const request = codec(v1.CallsRequest);
+const reply = codec(v1.CallsReply);
 
 /** The gRPC definition of `Calls`, the bidirectional stream that carries many calls and their answers. */
 export const CALLS_STREAM_METHOD = {

@@ -5,41 +5,29 @@
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { escapeControlChars } from "../text/escape.js";
-import { isSafeUint } from "../types/ids.js";
 
-type Maybe<T> = T | null | undefined;
-
-/** Validates an integer from 0 to 2^53 − 1, and returns it; 0 if it is absent. */
-export function checkUintField(value: Maybe<number>, what: string): number {
-  const checked = value ?? 0;
-  if (!isSafeUint(checked)) throw new MalformedError(`${what} is ${checked}, expected 0 to 2^53 - 1`);
-  return checked;
-}
-
-/** Validates a required integer from 1 to 2^53 − 1, and returns it. */
-export function checkPositiveField(value: Maybe<number>, what: string): number {
-  const checked = checkUintField(value, what);
-  if (checked === 0) throw new MalformedError(`${what} is missing or 0`);
-  return checked;
+/** Validates a required integer, and returns it. safe-reader.ts has already refused integers above 2^53 − 1. */
+export function checkPositiveField(value: number, what: string): number {
+  if (value === 0) throw new MalformedError(`${what} is missing or 0`);
+  return value;
 }
 
 /** Validates a required id, name or address, and returns it. */
-export function checkNameField(value: Maybe<string>, what: string): string {
-  const checked = checkOptionalNameField(value, what);
-  if (checked === "") throw new MalformedError(`${what} is missing`);
-  return checked;
+export function checkNameField(value: string, what: string): string {
+  if (value === "") throw new MalformedError(`${what} is missing`);
+  return checkOptionalNameField(value, what);
 }
 
 /** Validates an id, name or address, and returns it; "" if it is absent. */
-export function checkOptionalNameField(value: Maybe<string>, what: string): string {
-  return bounded(value ?? "", LIMITS.wireNameCharsMax, what);
+export function checkOptionalNameField(value: string, what: string): string {
+  return bounded(value, LIMITS.wireNameCharsMax, what);
 }
 
 /**
  * Validates free text, and returns "" if it is absent. Control characters are escaped, because the text may quote an
  * application's exception, and masters include it in messages that are shown in terminals.
  */
-export function sanitizeTextField(value: Maybe<string>, what: string): string {
+export function sanitizeTextField(value: string, what: string): string {
   return value ? truncateForWire(escapeControlChars(bounded(value, LIMITS.wireTextCharsMax, what))) : "";
 }
 
@@ -51,25 +39,24 @@ export function truncateForWire(value: string, charsMax: number = LIMITS.wireTex
   return (value.length <= charsMax ? value : `${value.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 
-/** Validates that a list has at most `max` elements. Returns an empty list if it is absent. */
-export function checkListField<T>(values: Maybe<readonly T[]>, max: number, what: string): readonly T[] {
-  const checked = values ?? [];
-  if (checked.length > max) throw new MalformedError(`${checked.length} ${what}, at most ${max}`);
-  return checked;
+/** Validates that a list has at most `max` elements. */
+export function checkListField<T>(values: readonly T[], max: number, what: string): readonly T[] {
+  if (values.length > max) throw new MalformedError(`${values.length} ${what}, at most ${max}`);
+  return values;
 }
 
 /** Returns a required field, or throws MalformedError if it is absent. */
-export function checkRequiredField<T>(value: Maybe<T>, what: string): T {
-  if (value === null || value === undefined) throw new MalformedError(`${what} is missing`);
+export function checkRequiredField<T>(value: T | null, what: string): T {
+  if (value === null) throw new MalformedError(`${what} is missing`);
   return value;
 }
 
 const NONCE = /^[0-9a-f]{16}$/;
 
 /** Validates a string of 8 bytes as 16 hexadecimal digits, and returns it. */
-export function checkHex8BytesField(value: Maybe<string>, what: string): string {
-  if (!NONCE.test(value ?? "")) throw new MalformedError(`${what} is not 16 hexadecimal digits`);
-  return value ?? "";
+export function checkHex8BytesField(value: string, what: string): string {
+  if (!NONCE.test(value)) throw new MalformedError(`${what} is not 16 hexadecimal digits`);
+  return value;
 }
 
 function bounded(value: string, max: number, what: string): string {

@@ -4,8 +4,7 @@
  */
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { LIMITS } from "../limits.js";
-import { checkListField, checkNameField, checkPositiveField } from "./check.js";
+import { toPlain } from "./plain.js";
 import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -33,8 +32,8 @@ export function decodeDiscoverRequest(bytes: Uint8Array): DiscoverRequest {
   return { hostId, replyTo, anyMaster };
 }
 
-export function encodeDiscoverReply({ deploymentId, masters, takesDeltas }: DiscoverReply): Uint8Array {
-  return v1.DiscoverReply.encode({ deploymentId, masters: [...masters], takesDeltas }).finish();
+export function encodeDiscoverReply(reply: DiscoverReply): Uint8Array {
+  return v1.DiscoverReply.encode(reply).finish();
 }
 
 /** A master's answer to a `DiscoverRequest`. */
@@ -53,9 +52,5 @@ export interface DiscoverReply {
 }
 
 export function decodeDiscoverReply(bytes: Uint8Array): DiscoverReply {
-  const { deploymentId, masters, takesDeltas } = decodeProtobuf(v1.DiscoverReply, bytes);
-  const addresses = checkListField(masters, LIMITS.wireListMax, "masters").map((address) =>
-    checkNameField(address, "master"),
-  );
-  return { deploymentId: checkPositiveField(deploymentId, "deploymentId"), masters: addresses, takesDeltas };
+  return toPlain.DiscoverReply(decodeProtobuf(v1.DiscoverReply, bytes));
 }

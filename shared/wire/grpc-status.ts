@@ -5,7 +5,7 @@
  */
 
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
-import { drumline } from "#gen/drumline.js";
+import { drumline, type Received } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import {
   copyError,
@@ -122,15 +122,13 @@ export function errorFromGrpcStatus(error: ServiceError): OpError {
   }
 }
 
-type ErrorOnWire = drumline.v1.ErrorDetail.$Properties;
-
 /** Converts a received error, as `errorToWire` produces it, to an OpError. */
-export function errorFromWire(received: ErrorOnWire, cause?: unknown): OpError {
-  const { code = "", detail } = received;
-  const outcome = outcomeFrom(received.outcome ?? "");
+export function errorFromWire(received: Received.ErrorDetail, cause?: unknown): OpError {
+  const { code, detail } = received;
+  const outcome = outcomeFrom(received.outcome);
   const options = cause === undefined ? { outcome } : { outcome, cause };
-  if (code !== null && isErrorCode(code)) {
-    const fields = fieldsFrom(received.reason ?? "", received.lateMs ?? 0);
+  if (isErrorCode(code)) {
+    const fields = fieldsFrom(received.reason, received.lateMs);
     return new OpError(code, detail ? detail : undefined, { ...options, fields });
   }
   // A newer server may have codes that this client does not know.

@@ -8,13 +8,12 @@
  */
 import type { Client, handleServerStreamingCall, handleUnaryCall, Metadata, ServerUnaryCall } from "@grpc/grpc-js";
 import { Metadata as EmptyMetadata } from "@grpc/grpc-js";
-import type { Writer } from "protobufjs";
-import { drumline } from "#gen/drumline.js";
+import { type MessageType, type Rpc, services } from "#gen/drumline.js";
 import { OpError } from "../errors.js";
 import { type CallMemoryAccount, CallMemoryBudget } from "./call-memory.js";
 import { connect } from "./channel.js";
 import { errorFromGrpcStatus, errorToGrpcStatus } from "./grpc-status.js";
-import { decodeProtobuf, type ProtobufDecoder } from "./safe-reader.js";
+import { decodeProtobuf } from "./safe-reader.js";
 
 export { GRPC_CHANNEL_OPTIONS, GRPC_MESSAGE_SIZE_OPTIONS } from "./channel.js";
 export {
@@ -25,8 +24,6 @@ export {
   errorToWire,
   errorWithOutcome,
 } from "./grpc-status.js";
-
-const v1 = drumline.v1;
 
 /**
  * Describes a gRPC method. `Sent` types are for encoding, and all their fields are optional. `Got` types are the
@@ -42,33 +39,33 @@ export interface Method<RequestSent, RequestGot, ReplySent, ReplyGot, Stream ext
   readonly responseDeserialize: (bytes: Buffer) => ReplyGot;
 }
 
-interface MessageType<Sent, Got> extends ProtobufDecoder<Got> {
-  encode(message: Sent, writer?: Writer): Writer;
+type AnyRpc = Rpc<MessageType<never, unknown>, MessageType<never, unknown>, boolean>;
+
+type Methods<Service> = {
+  readonly [K in keyof Service]: Service[K] extends Rpc<
+    MessageType<infer A, infer B>,
+    MessageType<infer C, infer D>,
+    infer Stream
+  >
+    ? Method<A, B, C, D, Stream>
+    : never;
+};
+
+function methodsOf<Service extends Record<string, AnyRpc>>(service: Service): Methods<Service> {
+  const methods = Object.entries(service).map(([name, rpc]) => [name, methodOf(rpc)]);
+  return Object.fromEntries(methods);
 }
 
-/**
- * The request and reply types of a method. Each has two TypeScript types: one that is sent, and one that is received.
- */
-interface Kind<RequestSent, RequestGot, ReplySent, ReplyGot> {
-  readonly request: MessageType<RequestSent, RequestGot>;
-  readonly reply: MessageType<ReplySent, ReplyGot>;
-}
-
-function unary<A, B, C, D>(path: string, kind: Kind<A, B, C, D>): Method<A, B, C, D, false> {
-  return { ...codecs(kind), path: `/drumline.v1.${path}`, requestStream: false, responseStream: false };
-}
-
-function streaming<A, B, C, D>(path: string, kind: Kind<A, B, C, D>): Method<A, B, C, D, true> {
-  return { ...codecs(kind), path: `/drumline.v1.${path}`, requestStream: false, responseStream: true };
-}
-
-function codecs<A, B, C, D>({ request, reply }: Kind<A, B, C, D>) {
+function methodOf({ path, request, reply, responseStream }: AnyRpc): AnyMethod {
   return {
-    requestSerialize: (value: A) => bufferOf(request.encode(value).finish()),
-    requestDeserialize: (bytes: Buffer) => decodeProtobuf(request, bytes),
+    path,
+    requestStream: false,
+    responseStream,
+    requestSerialize: (value) => bufferOf(request.encode(value).finish()),
+    requestDeserialize: (bytes) => decodeProtobuf(request, bytes),
     // `createGrpcHandlers` encodes answers itself in order to measure them, so a Buffer is passed through.
-    responseSerialize: (value: C) => (Buffer.isBuffer(value) ? value : bufferOf(reply.encode(value).finish())),
-    responseDeserialize: (bytes: Buffer) => decodeProtobuf(reply, bytes),
+    responseSerialize: (value) => (Buffer.isBuffer(value) ? value : bufferOf(reply.encode(value).finish())),
+    responseDeserialize: (bytes) => decodeProtobuf(reply, bytes),
   };
 }
 
@@ -77,133 +74,14 @@ function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-const membershipCall = { request: v1.MembershipRequest, reply: v1.MembershipReply };
+// `Calls` is a stream in both directions, which calls.ts defines.
+const { calls: _, ...NODE_HOST_RPCS } = services.NodeHost;
 
 /** The methods of a host's gRPC service, each with its path and its message types. */
-export const NODE_HOST_SERVICE = {
-  propose: unary("NodeHost/Propose", { request: v1.ProposeRequest, reply: v1.ProposeReply }),
-  proposeBatch: unary("NodeHost/ProposeBatch", { request: v1.ProposeBatchRequest, reply: v1.ProposeBatchReply }),
-  read: unary("NodeHost/Read", { request: v1.ReadRequest, reply: v1.ReadReply }),
-  watch: streaming("NodeHost/Watch", { request: v1.WatchRequest, reply: v1.WatchReply }),
-  openSession: unary("NodeHost/OpenSession", { request: v1.OpenSessionRequest, reply: v1.Session }),
-  closeSession: unary("NodeHost/CloseSession", { request: v1.CloseSessionRequest, reply: v1.CloseSessionReply }),
-  getNodeHostInfo: unary("NodeHost/GetNodeHostInfo", { request: v1.GetNodeHostInfoRequest, reply: v1.NodeHostInfo }),
-  getShardMembership: unary("NodeHost/GetShardMembership", {
-    request: v1.GetShardMembershipRequest,
-    reply: v1.Membership,
-  }),
-  requestAddReplica: unary("NodeHost/RequestAddReplica", membershipCall),
-  requestAddNonVoting: unary("NodeHost/RequestAddNonVoting", membershipCall),
-  requestAddWitness: unary("NodeHost/RequestAddWitness", membershipCall),
-  requestDeleteReplica: unary("NodeHost/RequestDeleteReplica", membershipCall),
-  requestLeaderTransfer: unary("NodeHost/RequestLeaderTransfer", {
-    request: v1.LeaderTransferRequest,
-    reply: v1.LeaderTransferReply,
-  }),
-  requestSnapshot: unary("NodeHost/RequestSnapshot", { request: v1.SnapshotRequest, reply: v1.SnapshotReply }),
-  pinState: streaming("NodeHost/PinState", { request: v1.PinStateRequest, reply: v1.PinStateReply }),
-  exportPinned: unary("NodeHost/ExportPinned", { request: v1.ExportPinnedRequest, reply: v1.ExportPinnedReply }),
-  streamExport: streaming("NodeHost/StreamExport", { request: v1.StreamExportRequest, reply: v1.ExportPart }),
-  uploadExport: unary("NodeHost/UploadExport", { request: v1.UploadExportRequest, reply: v1.UploadExportReply }),
-  importUpload: unary("NodeHost/ImportUpload", { request: v1.ImportUploadRequest, reply: v1.ImportUploadReply }),
-  queryRaftLog: unary("NodeHost/QueryRaftLog", {
-    request: v1.QueryRaftLogRequest,
-    reply: v1.QueryRaftLogReply,
-  }),
-  sealShard: unary("NodeHost/SealShard", { request: v1.SealShardRequest, reply: v1.SealShardReply }),
-  activateShard: unary("NodeHost/ActivateShard", { request: v1.SealShardRequest, reply: v1.SealShardReply }),
-  markState: unary("NodeHost/MarkState", { request: v1.MarkStateRequest, reply: v1.MarkStateReply }),
-  getStateHash: unary("NodeHost/GetStateHash", { request: v1.StateHashRequest, reply: v1.StateHashReply }),
-  startReplica: unary("NodeHost/StartReplica", { request: v1.StartReplicaRequest, reply: v1.StartReplicaReply }),
-  stopReplica: unary("NodeHost/StopReplica", { request: v1.StopReplicaRequest, reply: v1.StopReplicaReply }),
-  leaderUpdates: streaming("NodeHost/LeaderUpdates", { request: v1.LeaderUpdatesRequest, reply: v1.LeaderUpdate }),
-  watchRegistry: streaming("NodeHost/WatchRegistry", { request: v1.WatchRegistryRequest, reply: v1.RegistryChange }),
-  getPresence: unary("NodeHost/GetPresence", { request: v1.PresenceQuery, reply: v1.PresenceReply }),
-  askHost: unary("NodeHost/AskHost", { request: v1.AskHostRequest, reply: v1.AskHostReply }),
-  ping: unary("NodeHost/Ping", { request: v1.PingRequest, reply: v1.PingReply }),
-};
+export const NODE_HOST_SERVICE = methodsOf(NODE_HOST_RPCS);
 
 /** The methods of the masters' gRPC service, each with its path and its message types. */
-export const MASTER_SERVICE = {
-  status: unary("Master/Status", { request: v1.StatusRequest, reply: v1.StatusReply }),
-  listHosts: unary("Master/ListHosts", { request: v1.ListHostsRequest, reply: v1.ListHostsReply }),
-  listShards: unary("Master/ListShards", { request: v1.ListShardsRequest, reply: v1.ListShardsReply }),
-  getShard: unary("Master/GetShard", { request: v1.GetShardRequest, reply: v1.Shard }),
-  listOperations: unary("Master/ListOperations", { request: v1.ListOperationsRequest, reply: v1.ListOperationsReply }),
-  listEvents: unary("Master/ListEvents", { request: v1.ListEventsRequest, reply: v1.ListEventsReply }),
-  createShard: unary("Master/CreateShard", { request: v1.CreateShardRequest, reply: v1.CreateShardReply }),
-  getPlan: unary("Master/GetPlan", { request: v1.GetPlanRequest, reply: v1.GetPlanReply }),
-  updateShard: unary("Master/UpdateShard", { request: v1.UpdateShardRequest, reply: v1.UpdateShardReply }),
-  deleteShard: unary("Master/DeleteShard", { request: v1.DeleteShardRequest, reply: v1.DeleteShardReply }),
-  adoptShard: unary("Master/AdoptShard", { request: v1.AdoptShardRequest, reply: v1.AdoptShardReply }),
-  recoverShards: unary("Master/RecoverShards", {
-    request: v1.RecoverShardsRequest,
-    reply: v1.RecoverShardsReply,
-  }),
-  restoreShards: unary("Master/RestoreShards", { request: v1.RestoreShardsRequest, reply: v1.RestoreShardsReply }),
-  moveReplica: unary("Master/MoveReplica", { request: v1.MoveReplicaRequest, reply: v1.MoveReplicaReply }),
-  splitShard: unary("Master/SplitShard", { request: v1.SplitShardRequest, reply: v1.SplitShardReply }),
-  moveLeader: unary("Master/MoveLeader", { request: v1.MoveLeaderRequest, reply: v1.MoveLeaderReply }),
-  holdShard: unary("Master/HoldShard", { request: v1.HoldShardRequest, reply: v1.HoldShardReply }),
-  acknowledgeLoss: unary("Master/AcknowledgeLoss", {
-    request: v1.AcknowledgeLossRequest,
-    reply: v1.AcknowledgeLossReply,
-  }),
-  cancelOperation: unary("Master/CancelOperation", {
-    request: v1.CancelOperationRequest,
-    reply: v1.CancelOperationReply,
-  }),
-  setHostState: unary("Master/SetHostState", { request: v1.SetHostStateRequest, reply: v1.SetHostStateReply }),
-  setLimits: unary("Master/SetLimits", { request: v1.SetLimitsRequest, reply: v1.SetLimitsReply }),
-  setShardDefaults: unary("Master/SetShardDefaults", {
-    request: v1.SetShardDefaultsRequest,
-    reply: v1.SetShardDefaultsReply,
-  }),
-  setScheduler: unary("Master/SetScheduler", { request: v1.SetSchedulerRequest, reply: v1.SetSchedulerReply }),
-  changeMasters: unary("Master/ChangeMasters", { request: v1.ChangeMastersRequest, reply: v1.ChangeMastersReply }),
-  runBackup: unary("Master/RunBackup", { request: v1.RunBackupRequest, reply: v1.RunBackupReply }),
-  getBackup: unary("Master/GetBackup", { request: v1.GetBackupRequest, reply: v1.RunBackupReply }),
-  listBackups: unary("Master/ListBackups", { request: v1.ListBackupsRequest, reply: v1.ListBackupsReply }),
-  downloadBackup: streaming("Master/DownloadBackup", { request: v1.DownloadBackupRequest, reply: v1.BackupPart }),
-  readBackup: unary("Master/ReadBackup", { request: v1.ReadBackupRequest, reply: v1.ReadBackupReply }),
-  listOwnBackups: unary("Master/ListOwnBackups", { request: v1.ListBackupsRequest, reply: v1.ListOwnBackupsReply }),
-  readOwnBackup: unary("Master/ReadOwnBackup", { request: v1.ReadBackupRequest, reply: v1.ReadBackupReply }),
-  removeOwnBackup: unary("Master/RemoveOwnBackup", {
-    request: v1.RemoveOwnBackupRequest,
-    reply: v1.RemoveOwnBackupReply,
-  }),
-  describeMaster: unary("Master/DescribeMaster", { request: v1.DescribeMasterRequest, reply: v1.DescribeMasterReply }),
-  restoreBackup: streaming("Master/RestoreBackup", { request: v1.RestoreBackupRequest, reply: v1.RestoreProgress }),
-  restoreCopy: unary("Master/RestoreCopy", { request: v1.RestoreCopyRequest, reply: v1.RestoreCopyReply }),
-  resumeCopy: unary("Master/ResumeCopy", { request: v1.ResumeCopyRequest, reply: v1.ResumeCopyReply }),
-  scrub: unary("Master/Scrub", { request: v1.ScrubRequest, reply: v1.ScrubReply }),
-  releaseQuarantine: unary("Master/ReleaseQuarantine", {
-    request: v1.ReleaseQuarantineRequest,
-    reply: v1.ReleaseQuarantineReply,
-  }),
-  createKeyspace: unary("Master/CreateKeyspace", {
-    request: v1.CreateKeyspaceRequest,
-    reply: v1.CreateKeyspaceReply,
-  }),
-  listKeyspaces: unary("Master/ListKeyspaces", { request: v1.ListKeyspacesRequest, reply: v1.ListKeyspacesReply }),
-  changeKeyspace: unary("Master/ChangeKeyspace", {
-    request: v1.ChangeKeyspaceRequest,
-    reply: v1.ChangeKeyspaceReply,
-  }),
-  deleteKeyspace: unary("Master/DeleteKeyspace", {
-    request: v1.DeleteKeyspaceRequest,
-    reply: v1.DeleteKeyspaceReply,
-  }),
-  look: unary("Master/Look", { request: v1.LookRequest, reply: v1.LookReply }),
-  confirmRecovery: unary("Master/ConfirmRecovery", {
-    request: v1.ConfirmRecoveryRequest,
-    reply: v1.ConfirmRecoveryReply,
-  }),
-  confirmDeployment: unary("Master/ConfirmDeployment", {
-    request: v1.ConfirmDeploymentRequest,
-    reply: v1.ConfirmDeploymentReply,
-  }),
-};
+export const MASTER_SERVICE = methodsOf(services.Master);
 
 /** What the handler of a gRPC call gets besides the request. */
 export interface GrpcHandlerContext {

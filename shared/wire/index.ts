@@ -1,4 +1,5 @@
 /** Exports of this folder: codecs for control messages, and the gRPC services. Other code must not import proto/gen. */
+export type { Received, Sent } from "#gen/drumline.js";
 export * from "./calls.js";
 export * from "./deployment-codec.js";
 export {
@@ -11,13 +12,12 @@ export * from "./grpc.js";
 export {
   decodeHostLimits,
   encodeHostLimits,
-  type LimitChangesOnWire,
   limitChangesFromWire,
   limitChangesToWire,
   limitsFromWire,
-  type ShardLimitsOnWire,
 } from "./limits-codec.js";
 export { membershipFromWire, membershipToWire } from "./membership-codec.js";
+export { messages, toPlain } from "./plain.js";
 export {
   decodeRegistryRequest,
   decodeRegistryView,

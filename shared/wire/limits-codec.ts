@@ -1,5 +1,5 @@
 /** Converts the limits of shards between plain types and messages (proto/shard-limits.proto). Decoding throws MalformedError. */
-import { drumline } from "#gen/drumline.js";
+import { drumline, type Received, type Sent } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import {
@@ -10,37 +10,32 @@ import {
   SHARD_ACCESS_MODES,
   type ShardLimits,
 } from "../types/shard-limits.js";
-import { checkListField, checkPositiveField, checkUintField } from "./check.js";
+import { checkListField } from "./check.js";
+import { toPlain } from "./plain.js";
 import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
-export type ShardLimitsOnWire = drumline.v1.ShardLimits.$Properties | null | undefined;
-export type LimitChangesOnWire = drumline.v1.LimitChanges.$Properties | null | undefined;
-
-function valuesFromWire(m: ShardLimitsOnWire): Required<LimitChanges> {
+function valuesFromWire(m: Received.ShardLimits | null): Required<LimitChanges> {
   const access = SHARD_ACCESS_MODES.find((mode) => mode === (m?.access || "read-write"));
   if (access === undefined) throw new MalformedError(`access is unknown, expected ${SHARD_ACCESS_MODES.join(", ")}`);
-  return {
-    maxBytes: checkUintField(m?.maxBytes, "maxBytes"),
-    maxCallsPerSecond: checkUintField(m?.maxCallsPerSecond, "maxCallsPerSecond"),
-    access,
-  };
+  return { maxBytes: m?.maxBytes ?? 0, maxCallsPerSecond: m?.maxCallsPerSecond ?? 0, access };
 }
 
 /** Returns undefined if no limit is set. */
-export function limitsFromWire(m: ShardLimitsOnWire): ShardLimits | undefined {
+export function limitsFromWire(m: Received.ShardLimits | null): ShardLimits | undefined {
   return applyLimitChanges(undefined, valuesFromWire(m));
 }
 
-export function limitChangesToWire(changes: LimitChanges): drumline.v1.LimitChanges.$Properties {
+export function limitChangesToWire(changes: LimitChanges): Sent.LimitChanges {
   return { fields: Object.keys(changes), values: changes };
 }
 
 /** Returns undefined if the message names no limit. */
-export function limitChangesFromWire(m: LimitChangesOnWire): LimitChanges | undefined {
-  const values = valuesFromWire(m?.values);
-  const entries = (m?.fields ?? []).map((field) => {
+export function limitChangesFromWire(m: Received.LimitChanges | null): LimitChanges | undefined {
+  if (m === null) return undefined;
+  const values = valuesFromWire(m.values);
+  const entries = m.fields.map((field) => {
     const name = LIMIT_NAMES.find((known) => known === field);
     if (name === undefined) throw new MalformedError(`a limit is unknown, expected ${LIMIT_NAMES.join(", ")}`);
     return [name, values[name]];
@@ -48,20 +43,15 @@ export function limitChangesFromWire(m: LimitChangesOnWire): LimitChanges | unde
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
-export function assignedLimitsFromWire(
-  rows: readonly drumline.v1.AssignedLimits.$Properties[] | null | undefined,
-): AssignedLimits[] {
+export function assignedLimitsFromWire(rows: readonly Received.AssignedLimits[]): AssignedLimits[] {
   return checkListField(rows, LIMITS.reportShardsMax, "limits").map((row) => ({
-    shardId: checkPositiveField(row.shardId, "shardId"),
+    ...toPlain.AssignedLimits(row),
     limits: limitsFromWire(row.limits) ?? {},
-    slots: checkUintField(row.slots, "slots"),
-    ...(row.isKeyspaceDeleted === true && { isKeyspaceDeleted: true as const }),
-    ...(row.awaitsRestore === true && { awaitsRestore: true as const }),
   }));
 }
 
 export function encodeHostLimits(rows: readonly AssignedLimits[]): Uint8Array {
-  return v1.HostLimits.encode({ shards: [...rows] }).finish();
+  return v1.HostLimits.encode({ shards: rows }).finish();
 }
 
 export function decodeHostLimits(bytes: Uint8Array): AssignedLimits[] {

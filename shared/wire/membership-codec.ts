@@ -1,15 +1,15 @@
 /** Converts memberships, members and roles between plain types and generated messages. */
-import { drumline } from "#gen/drumline.js";
+import { drumline, type Received } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { withJointPair } from "../raft/membership-codec.js";
 import type { ReplicaId, Target } from "../types/ids.js";
 import { type Membership, NO_MEMBERS, NO_REMOVED_REPLICAS, type Role } from "../types/membership.js";
-import { checkListField, checkNameField, checkPositiveField, checkUintField } from "./check.js";
+import { checkListField, checkNameField, checkPositiveField } from "./check.js";
 
 const v1 = drumline.v1;
 
-export function roleToWire(role: Role): drumline.v1.Role {
+export function roleToWire(role: Role): number {
   switch (role) {
     case "voter":
       return v1.Role.ROLE_VOTER;
@@ -20,7 +20,7 @@ export function roleToWire(role: Role): drumline.v1.Role {
   }
 }
 
-export function roleFromWire(role: drumline.v1.Role | null | undefined): Role {
+export function roleFromWire(role: number): Role {
   switch (role) {
     case v1.Role.ROLE_VOTER:
       return "voter";
@@ -29,11 +29,11 @@ export function roleFromWire(role: drumline.v1.Role | null | undefined): Role {
     case v1.Role.ROLE_WITNESS:
       return "witness";
     default:
-      throw new MalformedError(`role is ${role ?? "missing"}, expected 1 to 3`);
+      throw new MalformedError(`role is ${role}, expected 1 to 3`);
   }
 }
 
-export function membersToWire(members: ReadonlyMap<ReplicaId, Target>): drumline.v1.Member.$Properties[] {
+export function membersToWire(members: ReadonlyMap<ReplicaId, Target>): Received.Member[] {
   return [...members].map(([replicaId, target]) => ({ replicaId, target }));
 }
 
@@ -42,10 +42,10 @@ export function membersToWire(members: ReadonlyMap<ReplicaId, Target>): drumline
  * membership's other lists. This function adds the ids of `members` to `known`.
  */
 export function membersFromWire(
-  members: readonly drumline.v1.Member.$Properties[] | null | undefined,
+  members: readonly Received.Member[],
   known: Set<ReplicaId> = new Set(),
 ): ReadonlyMap<ReplicaId, Target> {
-  if (members === null || members === undefined || members.length === 0) return NO_MEMBERS;
+  if (members.length === 0) return NO_MEMBERS;
   const result = new Map<ReplicaId, Target>();
   for (const member of checkListField(members, LIMITS.wireMembersMax, "members")) {
     const replicaId = checkPositiveField(member.replicaId, "replicaId");
@@ -56,7 +56,7 @@ export function membersFromWire(
   return result;
 }
 
-export function membershipToWire(m: Membership): drumline.v1.Membership.$Properties {
+export function membershipToWire(m: Membership): Received.Membership {
   return {
     lineage: m.lineage,
     configChangeIndex: m.configChangeIndex,
@@ -68,7 +68,7 @@ export function membershipToWire(m: Membership): drumline.v1.Membership.$Propert
   };
 }
 
-export function membershipFromWire(m: drumline.v1.Membership.$Properties): Membership {
+export function membershipFromWire(m: Received.Membership): Membership {
   const known = new Set<ReplicaId>();
   const voters = membersFromWire(m.voters, known);
   const nonVotings = membersFromWire(m.nonVotings, known);
@@ -83,8 +83,8 @@ export function membershipFromWire(m: drumline.v1.Membership.$Properties): Membe
     incoming: checkPositiveField(m.joint.incoming, "joint.incoming"),
   };
   const members = {
-    lineage: checkUintField(m.lineage, "lineage"),
-    configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
+    lineage: m.lineage,
+    configChangeIndex: m.configChangeIndex,
     voters,
     nonVotings,
     witnesses,

@@ -5,7 +5,7 @@
  */
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { checkUintField } from "./check.js";
+import { toPlain } from "./plain.js";
 import { decodeProtobuf } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -34,7 +34,7 @@ const PART_BYTES_MAX = 64 * 1024;
 export function appendSignature(message: Uint8Array, signature: ControlSignature): Uint8Array {
   // `length` is a placeholder, overwritten below. It must not be 0, because the encoder omits fields that are 0.
   const part = v1.SignedPart.encode({
-    signature: { ...signature, certificates: [...signature.certificates], length: 1 },
+    signature: { ...signature, length: 1 },
   }).finish();
   const bytes = new Uint8Array(message.length + part.length);
   bytes.set(message);
@@ -55,21 +55,11 @@ export function splitOffSignature(bytes: Uint8Array): MessageAndSignature {
   const start = startOfPart(bytes);
   if (start === undefined) return { message: bytes, signature: undefined };
   const { signature } = decodeProtobuf(v1.SignedPart, bytes.subarray(start));
-  const certificates = signature?.certificates ?? [];
-  if (!signature?.signature || certificates.length < 1 || certificates.length > CERTIFICATES_MAX) {
+  if (signature === null || signature.certificates.length < 1 || signature.certificates.length > CERTIFICATES_MAX) {
     throw new MalformedError("a signature without its parts");
   }
-  const { sender, number } = signature;
   const message = new Uint8Array(bytes.buffer, bytes.byteOffset, start);
-  return {
-    message,
-    signature: {
-      certificates,
-      signature: signature.signature,
-      sender: sender ?? new Uint8Array(),
-      number: checkUintField(number, "number"),
-    },
-  };
+  return { message, signature: toPlain.ControlSignature(signature) };
 }
 
 function startOfPart(bytes: Uint8Array): number | undefined {

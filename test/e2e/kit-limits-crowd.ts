@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { Client, credentials } from "@grpc/grpc-js";
 import { encodeValue } from "../../nodehost/objects.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
-import { CALLS_STREAM_METHOD, errorFromWire, type OutgoingCallsReply } from "../../shared/wire/index.js";
+import { CALLS_STREAM_METHOD, errorFromWire, type Received } from "../../shared/wire/index.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 
 type Command = Pick<ObjectCall, "shardId" | "type" | "key" | "name" | "args">;
@@ -30,7 +30,7 @@ export class CrowdStream {
       CALLS_STREAM_METHOD.requestSerialize,
       CALLS_STREAM_METHOD.responseDeserialize,
     );
-    this.#duplex.on("data", (reply: OutgoingCallsReply) => this.#take(reply));
+    this.#duplex.on("data", (reply: Received.CallsReply) => this.#take(reply));
     this.#duplex.on("error", (error) => this.errors.push(String(error)));
   }
 
@@ -67,10 +67,10 @@ export class CrowdStream {
     this.#client.close();
   }
 
-  #take({ answers, windowCalls }: OutgoingCallsReply): void {
-    this.window ||= windowCalls ?? 0;
-    for (const { id, error } of answers ?? []) {
-      if (this.#queries.delete(id ?? 0)) continue;
+  #take({ answers, windowCalls }: Received.CallsReply): void {
+    this.window ||= windowCalls;
+    for (const { id, error } of answers) {
+      if (this.#queries.delete(id)) continue;
       this.open -= 1;
       const failure = error ? errorFromWire(error) : undefined;
       if (failure === undefined) this.done += 1;

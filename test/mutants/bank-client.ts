@@ -71,8 +71,8 @@ export const CLIENT: readonly Mutant[] = [
   {
     id: "client-leaves-a-busy-shard",
     file: "shared/client/hosts/call-stream.ts",
-    find: "this.#noteWait(shardId ?? 0, waitMs ?? 0)",
-    replace: "this.#noteWait(shardId ?? 0, Math.min(0, waitMs ?? 0))",
+    find: "this.#noteWait(shardId, waitMs)",
+    replace: "this.#noteWait(shardId, Math.min(0, waitMs))",
     invariant: "a query that waits behind the calls of other clients is repeated on another host",
     tests: MANY_CLIENTS,
   },

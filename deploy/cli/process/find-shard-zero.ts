@@ -2,12 +2,11 @@
  * Asks the running masters for the state of shard 0, so that a starting master can find out which member of shard 0 it
  * is (identify.ts).
  */
-import type { drumline } from "#gen/drumline.js";
 import type { ReportedMasterMembership } from "../../../master/members/index.js";
 import { Access, GrpcClient } from "../../../shared/access/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Role } from "../../../shared/types/membership.js";
-import { callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
+import { callUnary, MASTER_SERVICE, type Received, type Sent } from "../../../shared/wire/index.js";
 
 /** Timeout of the status call. A master that does not answer delays this process's start by at most this time. */
 const ASK_MS = 2_000;
@@ -17,7 +16,7 @@ const ASK_MS = 2_000;
  * waiting master's Raft address. It sets `spareAddress` if it is a spare (a standby that replaces a lost master), and
  * `emptyAddress` if its data directory is empty.
  */
-type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
+type Waiting = Pick<Sent.StatusRequest, "spareAddress" | "emptyAddress">;
 
 /**
  * Asks these masters for the membership of shard 0. Resolves to the most current answer, or to undefined if no master
@@ -53,7 +52,7 @@ async function ask(
   }
   const members = status.masters.map((m) => {
     const role: Role = m.role === "nonVoting" ? "nonVoting" : "voter";
-    return { replicaId: m.replicaId ?? 0, raftAddress: m.raftAddress ?? "", role };
+    return { replicaId: m.replicaId, raftAddress: m.raftAddress, role };
   });
   const { lineage, configChangeIndex, leaderId } = status;
   return { led: leaderId !== 0, lineage, configChangeIndex, members };
@@ -64,7 +63,7 @@ export async function tryFetchMasterStatus(
   address: string,
   access: Access,
   waiting: Waiting = {},
-): Promise<drumline.v1.StatusReply | undefined> {
+): Promise<Received.StatusReply | undefined> {
   const client = new GrpcClient(address, access);
   try {
     return await callUnary(client, MASTER_SERVICE.status, waiting, { timeoutMs: ASK_MS });

@@ -6,6 +6,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { shardFromWire } from "../../../shared/client/masters/index.js";
+import { messages } from "../../../shared/wire/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { PlannerProcess } from "./planner-process.js";
 
@@ -21,7 +22,7 @@ async function open(t: TestContext) {
 test("a module gets all shards in every call, and keeps its variables", async (t) => {
   const { path, planner } = await open(t);
   await writeFile(path, "let calls = 0; export const plan = async ({ shards }) => [++calls, shards.length];");
-  const shards = Array.from({ length: 600 }, (_, shardId) => shardFromWire({ shardId }));
+  const shards = Array.from({ length: 600 }, (_, shardId) => shardFromWire(messages.Shard.fromObject({ shardId })));
   assert.deepEqual(await planner.ask({ hosts: [], shards }), [1, 600]);
   assert.deepEqual(await planner.ask({ hosts: [], shards }), [2, 600]);
 });

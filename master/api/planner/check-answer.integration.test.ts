@@ -2,12 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostFromWire, shardFromWire } from "../../../shared/client/masters/index.js";
+import { messages } from "../../../shared/wire/index.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { checkPlannerAnswer } from "./check-answer.js";
 
 const INPUT = {
-  hosts: ["a", "b"].map((hostId) => hostFromWire({ hostId })),
-  shards: [shardFromWire({ shardId: 1, replicas: [{ hostId: "a", role: 1, isLeader: true }] })],
+  hosts: ["a", "b"].map((hostId) => hostFromWire(messages.Host.fromObject({ hostId }))),
+  shards: [
+    shardFromWire(messages.Shard.fromObject({ shardId: 1, replicas: [{ hostId: "a", role: 1, isLeader: true }] })),
+  ],
 };
 
 function check(answer: unknown) {

@@ -19,6 +19,7 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { exactDurationText } from "../../../shared/text/duration.js";
+import { messages } from "../../../shared/wire/index.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { type PlannerModuleResult, type PlanView, usesPlannerModule } from "../../plan/index.js";
@@ -117,9 +118,8 @@ export class PlannerModulePoller {
     }
     const shards: ManagedShard[] = [];
     for (const shard of this.#chosen.shards) {
-      shards.push(
-        shardFromWire(toShardMessage(leading.view, shard, keyspaceShardStateWithReason(leading, shard.shardId))),
-      );
+      const message = toShardMessage(leading.view, shard, keyspaceShardStateWithReason(leading, shard.shardId));
+      shards.push(shardFromWire(messages.Shard.fromObject(message)));
       yield;
     }
     return shards;
@@ -128,7 +128,8 @@ export class PlannerModulePoller {
   async #ask(view: PlanView, shards: readonly ManagedShard[]): Promise<PlannerModuleResult> {
     const { timers } = this.#master.options.env;
     if (this.#runner === undefined) return this.#failed("is missing: start every master with --planner");
-    const input = { hosts: buildHostListReply(view).hosts.map(hostFromWire), shards };
+    const { hosts } = messages.ListHostsReply.fromObject(buildHostListReply(view));
+    const input = { hosts: hosts.map(hostFromWire), shards };
     const late = new Promise<never>((_, reject) => {
       this.#timer = timers.after(ANSWER_MS, () =>
         reject(new Error(`no answer within ${exactDurationText(ANSWER_MS)}`)),

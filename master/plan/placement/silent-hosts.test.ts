@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostFromWire } from "../../../shared/client/masters/index.js";
+import { messages } from "../../../shared/wire/index.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { buildHostListReply } from "../../views/views.js";
 import { newShardPlacer } from "../index.js";
@@ -54,5 +55,5 @@ test("a host that the master has not heard keeps its non-voting members, and is 
   assert.deepEqual([readers(), db.operations.size], [["h1"], 0]);
   const { load: _, ...unheard } =
     buildHostListReply(world.view()).hosts.find(({ hostId }) => hostId === "h1") ?? assert.fail();
-  assert.equal(hostFromWire(unheard).replicas, 1);
+  assert.equal(hostFromWire(messages.Host.fromObject(unheard)).replicas, 1);
 });

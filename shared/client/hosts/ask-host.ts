@@ -5,7 +5,7 @@ import { isOpError, OpError } from "../../errors.js";
 import { type KnownDeployment, NO_DEPLOYMENT } from "../../types/deployment.js";
 import type { HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
-import { ancestryFromWire, NODE_HOST_SERVICE } from "../../wire/index.js";
+import { NODE_HOST_SERVICE, toPlain } from "../../wire/index.js";
 import { HostCallSender } from "./call-sender.js";
 import type { MonitoredHostConnection } from "./monitored-connection.js";
 import { HEALTHY_RESPONSE_MAX_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
@@ -36,11 +36,7 @@ export async function fetchHostIdentity(
     ...(signal && { signal }),
   };
   try {
-    const reply = await channel.call(NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);
-    const replicas = reply.replicas.map(({ shardId, replicaId, isLeader }) => {
-      return { shardId: shardId ?? 0, replicaId: replicaId ?? 0, isLeader: isLeader === true };
-    });
-    return { deploymentId: reply.deploymentId, hostId: reply.hostId, dataSetId: reply.dataSetId, replicas };
+    return toPlain.AskHostReply(await channel.call(NODE_HOST_SERVICE.askHost, { hostId: about }, limit));
   } finally {
     channel.close();
   }
@@ -61,8 +57,8 @@ export async function fetchHostDeployment(
   limit.signal.addEventListener("abort", close);
   try {
     if (signal.aborted) close();
-    const { deploymentId, ancestry } = await link.call(NODE_HOST_SERVICE.ping, {}, limit);
-    return { deploymentId, ...ancestryFromWire(ancestry) };
+    const { deploymentId, ancestry } = toPlain.PingReply(await link.call(NODE_HOST_SERVICE.ping, {}, limit));
+    return { deploymentId, ...ancestry };
   } catch (error) {
     // Other errors can be ignored here, because the next call to this host gets them again.
     if (isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT")) throw error;

@@ -10,13 +10,7 @@ import { LIMITS } from "../../limits.js";
 import { isPackableCall } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { isSafeUint, type ShardId } from "../../types/ids.js";
-import {
-  callPayloadBytes,
-  errorWithOutcome,
-  type Method,
-  NODE_HOST_SERVICE,
-  type OutgoingAnswer,
-} from "../../wire/index.js";
+import { callPayloadBytes, errorWithOutcome, type Method, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { CallStream } from "./call-stream.js";
 import { type AttemptState, decideAttemptAction } from "./fate.js";
 import { LatestValue } from "./latest-value.js";
@@ -29,6 +23,7 @@ import {
   objectCallToWire,
   type RepeatableCall,
   type Settler,
+  type StreamCallAnswer,
   type StreamCallRequest,
   settleWith,
 } from "./open-calls.js";
@@ -61,7 +56,7 @@ export class HostCallSender {
    * question: for example, `{ read }` is answered with `{ read }`. A `{ forward }` is answered with the field of the
    * call that it contains. Mutates `question`.
    */
-  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallTimeLimits): Promise<OutgoingAnswer> {
+  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallTimeLimits): Promise<StreamCallAnswer> {
     return await this.askFor(shardId, question, limit, unchanged);
   }
 
@@ -73,7 +68,7 @@ export class HostCallSender {
     shardId: ShardId,
     question: StreamCallRequest,
     limit: CallTimeLimits,
-    convert: (answer: OutgoingAnswer) => T,
+    convert: (answer: StreamCallAnswer) => T,
   ): Promise<T> {
     // Check the id here, because the wire format would silently alter an invalid one, and the call would reach another
     // shard.
@@ -147,7 +142,7 @@ export class HostCallSender {
     given: CallTimeLimits,
     leftMs: number,
     limitMs: number,
-  ): Promise<OutgoingAnswer> {
+  ): Promise<StreamCallAnswer> {
     const limit = { ...given, timeoutMs: Math.min(limitMs, leftMs + ANSWER_GRACE_MS) };
     innerRequestOf(question).timeoutMs = leftMs;
     const { propose, proposeBatch, read } = question;
@@ -367,7 +362,7 @@ export class HostCallSender {
   }
 }
 
-function unchanged(answer: OutgoingAnswer): OutgoingAnswer {
+function unchanged(answer: StreamCallAnswer): StreamCallAnswer {
   return answer;
 }
 

@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import type { OutgoingCallsReply, OutgoingCallsRequest } from "../../wire/index.js";
+import { messages, type Sent } from "../../wire/index.js";
 import { SHARD_SEND_WINDOW_BYTES } from "./call-queue.js";
 import { HostCallSender } from "./call-sender.js";
 import { NEVER_TIMESTAMP_MS } from "./fate.js";
@@ -14,7 +14,8 @@ import { HostLivenessMonitor } from "./liveness-monitor.js";
 import type { MonitoredHostConnection } from "./monitored-connection.js";
 import { innerRequestOf, type RepeatableCall, type StreamCallRequest } from "./open-calls.js";
 
-const GREETING: OutgoingCallsReply = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
+const reply = messages.CallsReply.fromObject;
+const GREETING = reply({ windowCalls: 100, windowBytes: 1_000, takesBlocks: true });
 
 function parentOf({ propose }: StreamCallRequest, endMs: number, remainingMs: number): RepeatableCall {
   return {
@@ -32,12 +33,12 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
   t.mock.method(performance, "now", () => nowMs);
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
   const streams: PassThrough[] = [];
-  const written: OutgoingCallsRequest[] = [];
+  const written: Sent.CallsRequest[] = [];
   const openCalls = () => {
     const stream = new PassThrough({ objectMode: true });
     if (streams.push(stream) > 1 || greets) stream.push(GREETING);
     const cancel = () => stream.destroy(Object.assign(new Error(), { code: 1, details: "" }));
-    return Object.assign(stream, { write: (message: OutgoingCallsRequest) => written.push(message), cancel });
+    return Object.assign(stream, { write: (message: Sent.CallsRequest) => written.push(message), cancel });
   };
   const env = REAL_CLIENT_ENV;
   const liveness = new HostLivenessMonitor(env, {
@@ -80,7 +81,7 @@ test("a mute stream gets no more calls, and is closed when its open calls have e
     streams.map(({ destroyed }) => destroyed),
     [false, false],
   );
-  streams[0]?.push({ ...GREETING, answers: [{ id: 2, propose: { value: 7 } }] });
+  streams[0]?.push(reply({ ...GREETING, answers: [{ id: 2, propose: { value: 7 } }] }));
   assert.equal((await longCall).propose.value, 7);
   await pass(100);
   assert.equal(streams[0]?.destroyed, true);
@@ -101,7 +102,7 @@ test("the stream of a silent host is kept, because a late answer shows that the 
   const { streams, propose, pass } = openLink(t, { answersPings: false });
   const first = propose(1_000);
   await pass(20_000);
-  streams[0]?.push({ ...GREETING, answers: [{ id: 1, propose: {} }] });
+  streams[0]?.push(reply({ ...GREETING, answers: [{ id: 1, propose: {} }] }));
   await pass(50);
   assert.equal((await first).isAnswered, true);
 });
@@ -112,7 +113,7 @@ test("a blocked host keeps a read, but no proposal, and no call that came after 
   await pass(1_500);
   ends.push(attempt({ read: {} }, 60_000));
   await pass(6_500);
-  streams[0]?.push({ ...GREETING, answers: [{ id: 1, read: {} }] });
+  streams[0]?.push(reply({ ...GREETING, answers: [{ id: 1, read: {} }] }));
   await pass(2_000);
   assert.deepEqual(await Promise.all(ends), [
     "answer at 8000",
@@ -178,7 +179,7 @@ test("a queued attempt keeps its place while the host serves its shard, and move
   const last = Array.from({ length: 60 }, () => attempt({ read: {} }, 10_000)).at(-1);
   for (const id of [1, 2, 3]) {
     await pass(1_000);
-    streams[0]?.push({ ...GREETING, answers: [{ id, read: {} }] });
+    streams[0]?.push(reply({ ...GREETING, answers: [{ id, read: {} }] }));
   }
   await pass(3_000);
   assert.equal(await last, "timeout at 5050");
@@ -198,7 +199,7 @@ test("a sent attempt stays for as long as its host reports that calls wait, and 
   for (let second = 0; second < 8; second++) {
     await pass(1_000);
     assert.deepEqual(written.at(-1), { slowShardIds: [1] });
-    streams[0]?.push({ ...GREETING, waits: [{ shardId: 1, waitMs: 3_000 }] });
+    streams[0]?.push(reply({ ...GREETING, waits: [{ shardId: 1, waitMs: 3_000 }] }));
   }
   assert.equal(await end, "timeout at 5000");
 });

@@ -18,14 +18,7 @@ import type { ObjectCall } from "../../objects/port.js";
 import { ADMITS_ALL } from "../../overload-thresholds.js";
 import type { ShardId } from "../../types/ids.js";
 import { cancelStreamQuietly } from "../../wire/grpc.js";
-import {
-  errorFromGrpcStatus,
-  errorFromWire,
-  errorWithOutcome,
-  type OutgoingAnswer,
-  type OutgoingCallsReply,
-  type OutgoingCallsRequest,
-} from "../../wire/index.js";
+import { errorFromGrpcStatus, errorFromWire, errorWithOutcome, type Received, type Sent } from "../../wire/index.js";
 import { BatchingPolicy, HANGING_CALL_THRESHOLD_MS } from "./batching-policy.js";
 import { HostCallQueue, QUEUED_CALLS_PER_HOST_MAX } from "./call-queue.js";
 import { decideAttemptAction, NEVER_TIMESTAMP_MS } from "./fate.js";
@@ -43,6 +36,7 @@ import {
   OpenCall,
   objectAnswerWithLeaderFromWire,
   type Settler,
+  type StreamCallAnswer,
   type StreamCallRequest,
   type UnbatchedCall,
   type UnbatchedCallHandlers,
@@ -193,7 +187,7 @@ export class CallStream {
         reject(reason);
         stream.#end(reason);
       };
-      duplex.on("data", (reply: OutgoingCallsReply) => {
+      duplex.on("data", (reply: Received.CallsReply) => {
         try {
           stream.#take(reply);
         } catch (error) {
@@ -296,7 +290,7 @@ export class CallStream {
    * Waits for the answer of a call that was sent as a separate gRPC call. Such a call has its own timeout, and
    * continues even if the stream ends.
    */
-  async #awaitSeparate(call: UnbatchedCall, answer: Promise<OutgoingAnswer>): Promise<void> {
+  async #awaitSeparate(call: UnbatchedCall, answer: Promise<StreamCallAnswer>): Promise<void> {
     let isServed = true;
     this.#separateWeight += call.weight;
     try {
@@ -365,34 +359,34 @@ export class CallStream {
     const calls = this.#outgoing.map((sent, i) =>
       sent instanceof ObjectCallBatch ? sent.toWire(firstId + i, nowMs) : unbatchedCallToWire(sent, firstId + i, nowMs),
     );
-    this.#duplex.write({ calls, shed: this.#takeShed() } satisfies OutgoingCallsRequest);
+    this.#duplex.write({ calls, shed: this.#takeShed() } satisfies Sent.CallsRequest);
     this.#outgoing = [];
     this.#outgoingBytes = 0;
     this.#outgoingWeight = 0;
   }
 
-  #takeShed(): NonNullable<OutgoingCallsRequest["shed"]> | null {
+  #takeShed(): Sent.CallsRequest["shed"] {
     if (this.#shed.size === 0) return null;
     const shed = [...this.#shed].map(([shardId, calls]) => ({ shardId, calls }));
     this.#shed.clear();
     return shed;
   }
 
-  #take({ answers, windowCalls, windowBytes, goingAway, lastId, waits }: OutgoingCallsReply): void {
+  #take({ answers, windowCalls, windowBytes, goingAway, lastId, waits }: Received.CallsReply): void {
     const nowMs = this.#env.now();
     this.#usedMs = nowMs;
     this.#owesReply = false;
     this.#owingTicks = 0;
     this.#connection.liveness.onHeard();
-    for (const answer of answers ?? []) this.#onAnswer(answer);
-    for (const { shardId, waitMs } of waits ?? []) this.#noteWait(shardId ?? 0, waitMs ?? 0);
-    if (goingAway === true) this.#leave(lastId ?? 0);
-    else this.#queue.grant(windowCalls ?? 0, windowBytes ?? 0, nowMs);
+    for (const answer of answers) this.#onAnswer(answer);
+    for (const { shardId, waitMs } of waits) this.#noteWait(shardId, waitMs);
+    if (goingAway) this.#leave(lastId);
+    else this.#queue.grant(windowCalls, windowBytes, nowMs);
     if (this.#wait !== undefined && this.#waitMs() === 0) this.#schedule();
   }
 
-  #onAnswer(answer: OutgoingAnswer): void {
-    const id = answer.id ?? 0;
+  #onAnswer(answer: Received.Answer): void {
+    const { id } = answer;
     const sent = this.#open.get(id);
     if (sent === undefined) return;
     const latencyMs = this.#usedMs - sent.sentMs;
@@ -408,20 +402,19 @@ export class CallStream {
   }
 
   /** Returns false if more of the answer follows. */
-  #answerSingle(call: UnbatchedCall, answer: OutgoingAnswer): boolean {
+  #answerSingle(call: UnbatchedCall, answer: Received.Answer): boolean {
     const { read, error } = answer;
-    if (answer.more === true) call.parts ??= [];
-    if (read?.data) call.parts?.push(read.data);
-    if (answer.more === true) return false;
+    if (answer.more) call.parts ??= [];
+    if (read) call.parts?.push(read.data);
+    if (answer.more) return false;
     // If a forwarding host reports that the target host is unreachable, the target has not answered the call.
     call.isAnswered = !call.isForwarded || error?.code !== "DL_ERR_UNREACHABLE";
     const failure = error ? errorFromWire(error) : undefined;
     this.#leaveWindow(call, failure);
     if (failure !== undefined) call.reject(failure);
     else {
-      const whole =
-        call.parts === undefined ? answer : { ...answer, read: { ...read, data: Buffer.concat(call.parts) } };
-      call.resolve(call.transport?.convert(whole));
+      if (read && call.parts) read.data = Buffer.concat(call.parts);
+      call.resolve(call.transport?.convert(answer));
     }
     return true;
   }
@@ -430,14 +423,14 @@ export class CallStream {
    * Settles the calls of the block that this answer covers. Returns false while the block has unanswered calls. Throws
    * MalformedError.
    */
-  #answerBlock(block: ObjectCallBatch, answer: OutgoingAnswer): boolean {
+  #answerBlock(block: ObjectCallBatch, answer: Received.Answer): boolean {
     const { objectBlock, error, position } = answer;
     if (objectBlock) {
       const leader = knownLeaderFromWire(objectBlock);
       unpackAnswers(copyToNewBuffer(objectBlock.answers), (at, index, refusal, value) => {
         this.#answered(block, at)?.resolve(createObjectAnswerWithLeader(value, refusal, index, leader));
       });
-    } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectAnswerWithLeaderFromWire(answer));
+    } else if (!error) this.#answered(block, position - 1)?.resolve(objectAnswerWithLeaderFromWire(answer));
     else {
       const failure = errorFromWire(error);
       for (const at of position ? [position - 1] : block.calls.keys())
@@ -528,7 +521,7 @@ export class CallStream {
     this.#waits.clear();
     if (slowShardIds.size === 0 || this.#isEnded || state.isSilent) return;
     this.#askedWaitsMs = nowMs;
-    this.#duplex.write({ slowShardIds: [...slowShardIds] } satisfies OutgoingCallsRequest);
+    this.#duplex.write({ slowShardIds: [...slowShardIds] } satisfies Sent.CallsRequest);
   }
 
   /**

@@ -31,8 +31,8 @@ import {
   membershipFromWire,
   NODE_HOST_SERVICE,
   nodeHostInfoFromWire,
-  type OutgoingAnswer,
   registryChangeFromWire,
+  toPlain,
 } from "../../wire/index.js";
 import {
   type ClientCallOptions,
@@ -48,6 +48,7 @@ import {
   objectAnswerWithLeaderFromWire,
   objectCallToWire,
   type Settler,
+  type StreamCallAnswer,
 } from "./open-calls.js";
 import { DEFAULT_TIMEOUT_MS } from "./timing.js";
 import { unconfirmedExportError } from "./unconfirmed-export.js";
@@ -216,11 +217,7 @@ export class HostClient {
     };
     const limit = createCallTimeLimits(timeoutMs, options?.signal);
     const { proposeBatch: reply } = await this.#link.ask(shardId, { proposeBatch: request }, limit);
-    return (reply?.results ?? []).map((r) => ({
-      value: r.value ?? 0,
-      data: copyToNewBuffer(r.data),
-      index: r.index ?? 0,
-    }));
+    return (reply?.results ?? []).map(({ value, data, index }) => ({ value, data: copyToNewBuffer(data), index }));
   }
 
   /**
@@ -324,7 +321,7 @@ export class HostClient {
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     const timeoutMs = this.#timeoutOf(options, WATCH_OPTIONS);
     checkUint("shardId", shardId);
-    const request = { shardId, query: inputToBytes(query, "query"), afterIndex: options?.after ?? 0, timeoutMs };
+    const request = { shardId, query: inputToBytes(query, "query"), afterIndex: options?.after, timeoutMs };
     const replies = this.#link.newest(
       NODE_HOST_SERVICE.watch,
       request,
@@ -449,7 +446,7 @@ export class HostClient {
     const request = { shardId, targetReplicaId, timeoutMs };
     const limit = createCallTimeLimits(timeoutMs, options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.requestLeaderTransfer, request, limit);
-    return { leaderId: reply.leaderId ?? 0, term: reply.term ?? 0 };
+    return toPlain.LeaderTransferReply(reply);
   }
 
   /**
@@ -476,9 +473,14 @@ export class HostClient {
     const initial = [...initialMembers].map(([id, target]) => ({ replicaId: id, target }));
     for (const { replicaId: id } of initial) checkUint("replicaId", id);
     const request = {
-      ...{ shardId, replicaId, app: app ?? "", initial, join, witness: isWitness },
+      shardId,
+      replicaId,
+      app,
+      initial,
+      join,
+      witness: isWitness,
       config: JSON.stringify(settings),
-      timeoutMs: options?.timeoutMs ?? 0,
+      timeoutMs: options?.timeoutMs,
     };
     await this.#link.call(NODE_HOST_SERVICE.startReplica, request, unlimited(options));
   }
@@ -491,7 +493,7 @@ export class HostClient {
     checkUint("shardId", shardId);
     checkUint("replicaId", replicaId);
     CALL_OPTIONS.check("HostClient", options);
-    const request = { shardId, replicaId, timeoutMs: options?.timeoutMs ?? 0 };
+    const request = { shardId, replicaId, timeoutMs: options?.timeoutMs };
     await this.#link.call(NODE_HOST_SERVICE.stopReplica, request, unlimited(options));
   }
 
@@ -512,14 +514,14 @@ export class HostClient {
     // The protocol reads 0 as "not given".
     if (snapshot.compactionOverhead === 0)
       throw invalidArgument("compactionOverhead is 0, expected at least 1: leave it out to use the replica's setting");
-    const { exportPath = "", stale = false, compactionOverhead = 0 } = snapshot;
+    const { exportPath, stale, compactionOverhead } = snapshot;
     const request = { shardId, exportPath, stale, compactionOverhead, timeoutMs };
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.requestSnapshot,
       request,
       createCallTimeLimits(timeoutMs, options?.signal),
     );
-    return reply.index ?? 0;
+    return reply.index;
   }
 
   /** Resolves when the host's replica has every write that was acknowledged before the call. @internal */
@@ -539,7 +541,7 @@ export class HostClient {
   ): Promise<LogAnswer> {
     const timeoutMs = this.#timeoutOf(options);
     LOG_RANGE.require("queryRaftLog", range);
-    const { firstIndex, lastIndex, maxBytes = 0 } = range;
+    const { firstIndex, lastIndex, maxBytes } = range;
     const request = { shardId, firstIndex, lastIndex, maxBytes, timeoutMs };
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.queryRaftLog,
@@ -547,17 +549,10 @@ export class HostClient {
       createCallTimeLimits(timeoutMs, options?.signal),
     );
     return {
-      code: reply.outOfRange === true ? "outOfRange" : "completed",
-      firstIndex: reply.firstIndex ?? 0,
-      lastIndex: reply.lastIndex ?? 0,
-      entries: (reply.entries ?? []).map((entry) => ({
-        index: entry.index ?? 0,
-        term: entry.term ?? 0,
-        type: entry.type ?? 0,
-        command: entry.command ?? new Uint8Array(0),
-        clientId: entry.clientId ?? "",
-        seriesId: entry.seriesId ?? 0,
-      })),
+      code: reply.outOfRange ? "outOfRange" : "completed",
+      firstIndex: reply.firstIndex,
+      lastIndex: reply.lastIndex,
+      entries: reply.entries.map(toPlain.RaftLogEntry),
     };
   }
 
@@ -594,7 +589,7 @@ export class HostClient {
       { shardId, timeoutMs },
       createCallTimeLimits(timeoutMs, options?.signal),
     );
-    return reply.index ?? 0;
+    return reply.index;
   }
 
   /** Returns the state hash of the host's replica at an index that `markState` has returned; see NodeHost.stateAt. */
@@ -610,13 +605,8 @@ export class HostClient {
   }> {
     const call = createCallTimeLimits(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index }, call);
-    const { error } = reply;
-    return {
-      replicaId: reply.replicaId ?? 0,
-      state: reply.state ?? "",
-      hash: reply.hash ?? "",
-      ...(error && { error }),
-    };
+    const { replicaId, state, hash, error } = reply;
+    return { replicaId, state, hash, ...(error && { error }) };
   }
 
   /**
@@ -634,7 +624,7 @@ export class HostClient {
   ): Promise<{ readonly replicaId: ReplicaId; readonly kind: string; readonly problem: string }> {
     const call = createCallTimeLimits(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index, readData: true }, call);
-    return { replicaId: reply.replicaId ?? 0, kind: reply.data ?? "", problem: reply.dataProblem ?? "" };
+    return { replicaId: reply.replicaId, kind: reply.data, problem: reply.dataProblem };
   }
 
   /** Measures the round trip time to the host, in milliseconds. */
@@ -667,7 +657,7 @@ export class HostClient {
   }> {
     SIGNAL_OPTIONS.check("HostClient", options);
     const updates = this.#link.follow(NODE_HOST_SERVICE.leaderUpdates, { shardId: 0 }, options?.signal);
-    for await (const { shardId, replicaId, leaderId, term } of updates) yield { shardId, replicaId, leaderId, term };
+    for await (const update of updates) yield toPlain.LeaderUpdate(update);
   }
 
   /** Closes the connection. Open calls end with outcome `unknown`. */
@@ -691,19 +681,19 @@ export class HostClient {
       { ...change, timeoutMs },
       createCallTimeLimits(timeoutMs, options?.signal),
     );
-    return reply.configChangeIndex ?? 0;
+    return reply.configChangeIndex;
   }
 }
 
-function proposeAnswerOf({ propose: reply }: OutgoingAnswer): ProposeAnswer {
+function proposeAnswerOf({ propose: reply }: StreamCallAnswer): ProposeAnswer {
   const value = reply?.value ?? 0;
   const data = copyToNewBuffer(reply?.data);
   const index = reply?.index ?? 0;
   if (!reply?.leaderReplicaId) return { value, data, index };
-  return { value, data, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } };
+  return { value, data, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm } };
 }
 
-function readAnswerOf({ read: reply }: OutgoingAnswer): Uint8Array | undefined {
+function readAnswerOf({ read: reply }: StreamCallAnswer): Uint8Array | undefined {
   return reply?.found === true ? copyToNewBuffer(reply.data) : undefined;
 }
 

@@ -10,7 +10,7 @@ import { LIMITS } from "../../limits.js";
 import { CallPacker, canShareCallBlock } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
-import { callPayloadBytes, type OutgoingAnswer, type OutgoingCall, openCallSlotsOf } from "../../wire/index.js";
+import { callPayloadBytes, openCallSlotsOf, type Received, type Sent } from "../../wire/index.js";
 import { BATCH_DELAY_MAX_MS } from "./batching-policy.js";
 import { type AttemptState, NEVER_TIMESTAMP_MS } from "./fate.js";
 import type { QueuedCall } from "./shard-call-queue.js";
@@ -30,7 +30,9 @@ const BLOCK_SHARE = 0.02;
  * The request message of a call, without its id. The call stream shortens the request's timeout by the time that the
  * call has waited in the client.
  */
-export type StreamCallRequest = Omit<OutgoingCall, "id">;
+export type StreamCallRequest = Omit<Sent.Call, "id">;
+/** The answer to a `StreamCallRequest`. An answer that came by a separate gRPC call has only the field of its kind. */
+export type StreamCallAnswer = Partial<Received.Answer>;
 
 /** The timeouts and the abort signal of one call to one host. */
 export interface CallTimeLimits {
@@ -253,12 +255,12 @@ function wireTimeoutOf(endMs: number, nowMs: number): number {
 
 /** How an `UnbatchedCall` converts its answer, and how it is sent if it is too large for the call stream. */
 export interface UnbatchedCallHandlers<T = unknown> {
-  readonly convert: (answer: OutgoingAnswer) => T;
+  readonly convert: (answer: StreamCallAnswer) => T;
   /**
    * Set for a call that is too large for the stream. Such a call waits in the same queue as the others, and is then
    * sent by this function.
    */
-  readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<OutgoingAnswer>) | undefined;
+  readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<StreamCallAnswer>) | undefined;
 }
 
 /** A call that is sent as its own request, and not in an `ObjectCallBatch`. */
@@ -287,17 +289,17 @@ export function isBatchedObjectCall(call: UnbatchedCall | BatchedObjectCall): ca
 }
 
 /** Returns the nested message that has the call's timeout, such as its proposal or its read. */
-export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: number | null } {
+export function innerRequestOf(question: StreamCallRequest): Pick<Sent.ProposeRequest, "timeoutMs"> {
   if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
   return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
 }
 
 /** Returns the request message of a call that is sent individually, with its id and its remaining timeout. */
-export function unbatchedCallToWire(call: UnbatchedCall, id: number, nowMs: number): OutgoingCall {
+export function unbatchedCallToWire(call: UnbatchedCall, id: number, nowMs: number): Sent.Call {
   call.sentMs = nowMs;
   innerRequestOf(call.content).timeoutMs = call.leftMs(nowMs);
   // Mutate the request instead of copying it, because this runs for every call.
-  const sent: OutgoingCall = call.content;
+  const sent: Sent.Call = call.content;
   sent.id = id;
   return sent;
 }
@@ -352,7 +354,7 @@ export class ObjectCallBatch {
   }
 
   /** Encodes the block for sending. No more calls can be added afterwards. */
-  toWire(id: number, nowMs: number): OutgoingCall {
+  toWire(id: number, nowMs: number): Sent.Call {
     const { first, packer } = defined(this.#packing, "a block is sent once");
     this.#packing = undefined;
     this.sentMs = nowMs;
@@ -383,20 +385,17 @@ export class ObjectCallBatch {
 }
 
 /** Builds the request for an object call that is sent individually, and not in a block. */
-export function objectCallToWire(
-  call: ObjectCall,
-  limit: CallTimeLimits,
-): NonNullable<StreamCallRequest["objectCall"]> {
+export function objectCallToWire(call: ObjectCall, limit: CallTimeLimits): Sent.ObjectCallRequest {
   const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = call;
   const isFromServer = call.isFromServer ?? null;
   const timeoutMs = limit.hostMs ?? limit.timeoutMs;
   return { shardId, type, key, name, args, callId, caller, needsSchema, isFromServer, timeoutMs };
 }
 
-type LeaderOnWire = { readonly leaderReplicaId?: number | null; readonly leaderTerm?: number | null };
-
-export function knownLeaderFromWire({ leaderReplicaId, leaderTerm }: LeaderOnWire): KnownLeader | undefined {
-  return leaderReplicaId ? { replicaId: leaderReplicaId, term: leaderTerm ?? 0 } : undefined;
+export function knownLeaderFromWire(
+  reply: Received.ObjectCallReply | Received.ObjectBlockReply,
+): KnownLeader | undefined {
+  return reply.leaderReplicaId ? { replicaId: reply.leaderReplicaId, term: reply.leaderTerm } : undefined;
 }
 
 export function createObjectAnswerWithLeader(
@@ -410,12 +409,13 @@ export function createObjectAnswerWithLeader(
 }
 
 /** Decodes the reply to an object call that was answered individually, and not in a block. */
-export function objectAnswerWithLeaderFromWire({ objectCall: reply }: OutgoingAnswer): ObjectAnswerWithLeader {
+export function objectAnswerWithLeaderFromWire({ objectCall: reply }: StreamCallAnswer): ObjectAnswerWithLeader {
+  if (!reply) return createObjectAnswerWithLeader(NOTHING, "", 0, undefined);
   return createObjectAnswerWithLeader(
-    copyToNewBuffer(reply?.value),
-    reply?.refusal ?? "",
-    reply?.index ?? 0,
-    knownLeaderFromWire(reply ?? {}),
+    copyToNewBuffer(reply.value),
+    reply.refusal,
+    reply.index,
+    knownLeaderFromWire(reply),
   );
 }
 

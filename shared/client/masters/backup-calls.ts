@@ -6,7 +6,7 @@ import { invalidArgument } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardLimits } from "../../types/shard-limits.js";
-import { MASTER_SERVICE } from "../../wire/index.js";
+import { MASTER_SERVICE, type Received, type Sent, toPlain } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { auditAndDryRunFields, MASTER_POLL_MS, type MasterLink } from "./master-link.js";
 import { MASTER_OPTIONS } from "./master-options.js";
@@ -82,14 +82,8 @@ export interface KeyspaceRestoreRequest {
   readonly again?: boolean;
 }
 
-/** The progress of a restore; see RestoreCopyReply in proto/backups.proto. @internal */
-export interface RestoreCopyProgress {
-  readonly shards: readonly RestoringShard[];
-  readonly finished: boolean;
-  readonly app: string;
-  readonly oldShardIds: readonly ShardId[];
-  readonly oldName: string;
-}
+/** One piece of a backup that is streamed to a client. @internal */
+export type BackupPart = Received.BackupPart;
 
 /** The options that limit a backup to some shards or to one keyspace. @internal */
 export type BackupChoice = Pick<BackupOptions, "shards" | "keyspace">;
@@ -127,40 +121,6 @@ export interface RestoredTenant {
   readonly plan: readonly string[];
 }
 
-/** A shard that is being restored, alone or as part of a keyspace; see CopyShard in proto/backups.proto. @internal */
-export interface RestoringShard {
-  readonly shardId: ShardId;
-  readonly replicaId: number;
-  readonly hostId: string;
-  readonly dataSetId: string;
-  readonly apiAddress: string;
-  readonly hasData: boolean;
-  readonly waiting: string;
-}
-
-/** The export of a lost shard that a caller sends to a host; see UploadedExport in proto/recover.proto. @internal */
-export interface UploadedExport {
-  readonly shardId: ShardId;
-  readonly hostId: string;
-  readonly index: number;
-  readonly exportedAtMs: number;
-  readonly highest: number;
-  readonly deploymentId: number;
-  readonly createdAtMs: number;
-}
-
-/** One piece of a backup that is streamed to a client; see BackupPart in proto/backups.proto. @internal */
-export interface BackupPart {
-  readonly id: string;
-  readonly done: number;
-  readonly total: number;
-  readonly shardId: ShardId;
-  readonly description: string;
-  readonly data: Uint8Array;
-  readonly isSaved: boolean;
-  readonly manifest: string;
-}
-
 /**
  * Begins, monitors and lists backups, and resumes restored keyspaces. All calls except `get` and `wait` need the role
  * `admin`.
@@ -176,8 +136,10 @@ export class BackupCalls {
   /** Begins a backup, which continues without the caller. With `to: ""` it goes to the masters' `backupDir`. */
   async begin(options: BackupOptions): Promise<BackupProgress> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.backup);
-    const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
-    return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, ...choiceOf(options), detach: true }));
+    const request = { directory: options.to, keep: options.keep, mastersOnly: options.mastersOnly };
+    return toPlain.RunBackupReply(
+      await ask(MASTER_SERVICE.runBackup, { ...request, ...choiceOf(options), detach: true }),
+    );
   }
 
   /**
@@ -185,7 +147,7 @@ export class BackupCalls {
    * since the backup began, or with the error that ended the backup.
    */
   async get(id: string, options?: ClientCallOptions): Promise<BackupProgress> {
-    return progressOf(await this.#link.ask(options)(MASTER_SERVICE.getBackup, { id }));
+    return toPlain.RunBackupReply(await this.#link.ask(options)(MASTER_SERVICE.getBackup, { id }));
   }
 
   /** Resolves when the backup has ended, however long it takes, unless `timeoutMs` is given. */
@@ -223,7 +185,7 @@ export class BackupCalls {
     directory = "",
     options?: ClientCallOptions,
   ): Promise<{ readonly backups: readonly ListedBackup[]; readonly unanswered: readonly string[] }> {
-    return toBackupList(await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory }));
+    return toPlain.ListBackupsReply(await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory }));
   }
 
   /**
@@ -243,7 +205,7 @@ export class BackupCalls {
    */
   async restore(options: RestoreOptions): Promise<RestoredTenant> {
     MASTER_OPTIONS.restoreBackup.require("restore", options);
-    const { from, shard = "", keyspace = "", as: name = "", replace = false, force = false, timeoutMs } = options;
+    const { from, shard = "", keyspace, as: name, replace, force, timeoutMs } = options;
     if (!from) throw invalidArgument("from is missing, expected the id or the directory of a backup");
     const request = { from, shard: String(shard), keyspace, name, replace, force, ...auditAndDryRunFields(options) };
     const limitMs = Math.min(Math.max(0, Math.ceil(timeoutMs ?? TIMER_MS_MAX)), TIMER_MS_MAX);
@@ -263,7 +225,7 @@ export class BackupCalls {
           copyShardId = part.copyShardId;
           if (part.progress !== "") await options.onProgress?.(part.progress);
           if (!part.finished) continue;
-          const shards = part.shards.map((one) => pick(one, "shardId", "from"));
+          const shards = part.shards.map(toPlain.NewShard);
           return { ...pick(part, "name", "isKeyspace", "paused", "oldName", "plan"), shards };
         }
         throw new OpError("DL_ERR_UNREACHABLE", "the master has ended the restore early");
@@ -317,38 +279,27 @@ export class BackupCalls {
   async restoreCopy(
     restore: KeyspaceRestoreRequest,
     options: OrderOptions & { readonly finish?: boolean },
-  ): Promise<RestoreCopyProgress> {
+  ): Promise<Received.RestoreCopyReply> {
     MASTER_OPTIONS.restoreCopy.require("restoreCopy", options);
     const request = toRestoreCopyRequest(restore, options);
-    return toRestoreCopyProgress(await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request));
+    return toPlain.RestoreCopyReply(await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request));
   }
 
   /** Restores a lost shard from the export that was uploaded to a host. @internal */
   async restoreUploaded(
-    uploads: readonly UploadedExport[],
+    uploads: readonly Received.UploadedExport[],
     options: OrderOptions & { readonly consistent: readonly string[]; readonly shardIds: readonly ShardId[] },
   ) {
     MASTER_OPTIONS.restoreUploaded.require("restoreUploaded", options);
     const { consistent, shardIds } = options;
-    const lists = { uploads: [...uploads], consistent: [...consistent], shardIds: [...shardIds] };
     const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, {
-      ...lists,
+      uploads,
+      consistent,
+      shardIds,
       ...auditAndDryRunFields(options),
     });
-    return {
-      shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
-      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
-      ...pick(reply, "lostHosts", "plan"),
-    };
+    return toPlain.RestoreShardsReply(reply);
   }
-}
-
-type Reply = ReturnType<typeof MASTER_SERVICE.getBackup.responseDeserialize>;
-
-function progressOf(reply: Reply): BackupProgress {
-  const entries = reply.entries.map((entry) => pick(entry, "shardId", "index", "hostId", "checked", "error"));
-  const result = { directory: reply.directory, entries, ...pick(reply, "failed", "pruned", "warnings") };
-  return { ...result, ...pick(reply, "id", "running", "done", "total") };
 }
 
 function choiceOf({ shards, keyspace }: BackupChoice) {
@@ -356,47 +307,20 @@ function choiceOf({ shards, keyspace }: BackupChoice) {
   if (shards?.length === 0 || keyspace === "") {
     throw invalidArgument("shards or keyspace is empty: name what to back up, or leave it out to back up everything");
   }
-  return { shards: (shards ?? []).map(String), keyspace: keyspace ?? "" };
-}
-
-type ListReply = Parameters<typeof MASTER_SERVICE.listBackups.responseSerialize>[0];
-
-/** Converts the masters' list of backups. @internal */
-export function toBackupList({ backups, unanswered }: ListReply): {
-  readonly backups: readonly ListedBackup[];
-  readonly unanswered: readonly string[];
-} {
-  const listed = (backups ?? []).map((one) => ({
-    ...{ id: one.id ?? "", directory: one.directory ?? "", state: one.state ?? "" },
-    ...{ mastersOnly: one.mastersOnly === true, saved: one.saved ?? 0, shards: one.shards ?? 0 },
-    ...(one.only ? { only: one.only } : {}),
-    ...(one.masterId ? { masterId: one.masterId } : {}),
-  }));
-  return { backups: listed, unanswered: unanswered ?? [] };
+  return { shards: shards?.map(String), keyspace };
 }
 
 /** Builds a RestoreCopyRequest of proto/backups.proto. @internal */
 export function toRestoreCopyRequest(
   restore: KeyspaceRestoreRequest,
   options: OrderOptions & { readonly finish?: boolean },
-) {
-  const { firstSlots = [] } = restore;
+): Sent.RestoreCopyRequest {
   // The masters take either the first slots or a number of shards.
-  const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
+  const shards = restore.firstSlots?.length ? 0 : restore.shards;
   return {
     ...restore,
-    ...ranges,
-    placement: [...restore.placement],
-    finish: options.finish === true,
+    shards,
+    finish: options.finish,
     ...auditAndDryRunFields(options),
   };
-}
-
-/** Converts a decoded RestoreCopyReply. @internal */
-export function toRestoreCopyProgress(
-  reply: ReturnType<typeof MASTER_SERVICE.restoreCopy.responseDeserialize>,
-): RestoreCopyProgress {
-  const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
-  const shards = reply.shards.map((shard) => pick(shard, ...fields));
-  return { shards, ...pick(reply, "finished", "app", "oldShardIds", "oldName") };
 }

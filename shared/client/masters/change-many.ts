@@ -3,9 +3,8 @@
  * Each change carries the revision that the shard had when it was listed, so a concurrent change by somebody else is
  * never reverted. After an error, repeating the call makes the remaining changes.
  */
-import type { drumline } from "#gen/drumline.js";
 import { OpError } from "../../errors.js";
-import { MASTER_SERVICE } from "../../wire/index.js";
+import { MASTER_SERVICE, type Sent } from "../../wire/index.js";
 import type { CallMastersFunction } from "./names.js";
 import { type ManagedShard, shardFromWire } from "./views.js";
 
@@ -36,7 +35,7 @@ const CONCURRENCY = 8;
 export async function updateSelectedShards(
   ask: CallMastersFunction,
   selection: ShardSelection,
-  request: drumline.v1.UpdateShardRequest.$Properties,
+  request: Sent.UpdateShardRequest,
 ): Promise<readonly ChangedShard[]> {
   if (selection.named === "") {
     throw new OpError(
@@ -84,7 +83,7 @@ function patternOf(text: string): RegExp {
   return new RegExp(`^${parts.join(".*")}$`);
 }
 
-async function changeOne(ask: CallMastersFunction, request: drumline.v1.UpdateShardRequest.$Properties, name: string) {
+async function changeOne(ask: CallMastersFunction, request: Sent.UpdateShardRequest, name: string) {
   const { plan, against } = await ask(MASTER_SERVICE.updateShard, request);
   return { shardId: request.shardId ?? 0, name, plan, against };
 }

@@ -7,7 +7,7 @@ import { invalidArgument } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { appNameForStorage } from "../../types/storage.js";
-import { MASTER_SERVICE } from "../../wire/index.js";
+import { MASTER_SERVICE, toPlain } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import {
   hostFromWire,
@@ -29,13 +29,9 @@ import {
 } from "./master-link.js";
 import { MASTER_OPTIONS } from "./master-options.js";
 import type {
-  BackupStatus,
-  CertificateEnd,
-  CertificateStatus,
   CreateKeyspaceOptions,
   CreateShardOptions,
   DetailedStatus,
-  EndedBackup,
   MoveReplicaOptions,
   OrderOptions,
   ReplicaMove,
@@ -62,31 +58,7 @@ export class DetailedMasterCalls {
    * state of the scrub.
    */
   async status(options?: ClientCallOptions): Promise<DetailedStatus> {
-    const s = await this.#link.ask(options)(MASTER_SERVICE.status, {});
-    return {
-      ...pick(s, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode", "reason", "hosts"),
-      ...pick(s, "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen", "featureLevel", "downAfterMs"),
-      ...pick(s, "featureLevelNotes", "scrub", "controlSignatures", "lineage", "configChangeIndex", "replacement"),
-      ...(s.backup && { backup: backupFromWire(s.backup) }),
-      ...(s.certificates && { certificates: certificatesFromWire(s.certificates) }),
-      unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
-      stalledReplicas: s.stalledReplicas,
-      heapNotes: s.heapNotes,
-      ...pick(s, "diskNotes", "machineLoss", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
-      shardsUnknown: s.shardsUnknown,
-      shardStates: s.shardStates,
-      ...(s.verdict && { verdict: pick(s.verdict, "level", "text") }),
-      networkNotes: s.networkNotes,
-      overloadNotes: s.overloadNotes,
-      hostNotes: s.hostNotes,
-      accessNotes: s.accessNotes,
-      keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
-      spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),
-      masters: s.masters.map((m) => ({
-        ...pick(m, "replicaId", "raftAddress", "apiAddress", "isLeader", "reachable", "version", "featureLevel"),
-        ...pick(m, "startedAtMs", "role", "lagEntries"),
-      })),
-    };
+    return toPlain.StatusReply(await this.#link.ask(options)(MASTER_SERVICE.status, {}));
   }
 
   /** Returns all hosts, and the revision of the masters' state. */
@@ -103,7 +75,7 @@ export class DetailedMasterCalls {
     const [hostId = ""] = options?.host === undefined ? [] : await lookUpHostIds(ask, [options.host]);
     const shards: ManagedShard[] = [];
     for (let afterShardId = 0; ;) {
-      const request = { unhealthyOnly: options?.unhealthy === true, hostId, afterShardId };
+      const request = { unhealthyOnly: options?.unhealthy, hostId, afterShardId };
       const page = await ask(MASTER_SERVICE.listShards, request);
       for (const shard of page.shards) shards.push(shardFromWire(shard));
       if (page.nextShardId === 0) return { shards, revision: page.revision };
@@ -120,7 +92,7 @@ export class DetailedMasterCalls {
     options: CreateShardOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ shardIds: readonly ShardId[]; created: boolean; key: string }>> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.planShard);
-    const { app, key = crypto.randomUUID(), name = "" } = options;
+    const { app, key = crypto.randomUUID(), name } = options;
     if (!Number.isSafeInteger(count) || count < 1)
       throw invalidArgument(`count is ${count}, expected an integer of at least 1`);
     const limits = limitsFieldOf(options);
@@ -131,9 +103,9 @@ export class DetailedMasterCalls {
       count,
       ...membersAndPlacementToWire(options),
       ...limits,
-      dryRun: options.dryRun === true,
+      dryRun: options.dryRun,
     };
-    return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
+    return { ...toPlain.CreateShardReply(await ask(MASTER_SERVICE.createShard, request)), key };
   }
 
   /** Deletes a shard. `deleted` is false in a dry run. */
@@ -152,7 +124,7 @@ export class DetailedMasterCalls {
     const ask = this.#link.ask(options, MASTER_OPTIONS.moveReplica);
     const [fromHostId = "", toHostId = ""] = await lookUpHostIds(ask, [options.from, options.to]);
     const shardId = await resolveShardRef(ask, shard);
-    const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunFields(options) };
+    const request = { shardId, fromHostId, toHostId, force: options.force, ...auditAndDryRunFields(options) };
     return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
   }
 
@@ -195,11 +167,7 @@ export class DetailedMasterCalls {
       shardIds,
       ...auditAndDryRunFields(options),
     });
-    return {
-      shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
-      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
-      ...pick(reply, "lostHosts", "plan"),
-    };
+    return toPlain.RestoreShardsReply(reply);
   }
 
   /** Creates a keyspace. `created` is false if the keyspace already existed. In a dry run, `keyspace` is empty. */
@@ -214,9 +182,9 @@ export class DetailedMasterCalls {
     const members = membersAndPlacementToWire(options);
     const count = shards === "auto" ? { defaulted: [...members.defaulted, "shards"] } : { shards };
     const limits = limitsFieldOf(options);
-    const request = { name, app, ...members, ...count, ...limits, shardIds, dryRun: options.dryRun === true };
+    const request = { name, app, ...members, ...count, ...limits, shardIds, dryRun: options.dryRun };
     const { keyspace, created, plan } = await ask(MASTER_SERVICE.createKeyspace, request);
-    return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };
+    return { keyspace: keyspaceFromWire(keyspace), created, plan };
   }
 
   /** Deletes a keyspace. `deleted` is false in a dry run. */
@@ -225,25 +193,7 @@ export class DetailedMasterCalls {
     options?: OrderOptions & { readonly deleteShards?: boolean },
   ): Promise<Planned<{ deleted: boolean }>> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.deleteKeyspace);
-    const request = { name, deleteShards: options?.deleteShards === true, ...auditAndDryRunFields(options) };
-    return pick(await ask(MASTER_SERVICE.deleteKeyspace, request), "deleted", "plan");
+    const request = { name, deleteShards: options?.deleteShards, ...auditAndDryRunFields(options) };
+    return toPlain.DeleteKeyspaceReply(await ask(MASTER_SERVICE.deleteKeyspace, request));
   }
-}
-
-type Status = ReturnType<typeof MASTER_SERVICE.status.responseDeserialize>;
-type WireBackups = NonNullable<Status["backup"]>;
-type WireCertificates = NonNullable<Status["certificates"]>;
-
-function backupFromWire(status: WireBackups): BackupStatus {
-  const ended = (backup: WireBackups["last"]): EndedBackup | undefined =>
-    backup ? pick(backup, "id", "masterId", "directory", "startedAtMs", "endedAtMs", "ageMs", "error") : undefined;
-  const fields = pick(status, "text", "needsAttention", "schedule", "dueAtMs", "runningId");
-  return { ...fields, last: ended(status.last), lastComplete: ended(status.lastComplete) };
-}
-
-function certificatesFromWire(status: WireCertificates): CertificateStatus {
-  const end = (one: WireCertificates["ca"]): CertificateEnd =>
-    one ? pick(one, "holder", "expiresAtMs", "daysLeft") : { holder: "", expiresAtMs: 0, daysLeft: 0 };
-  const ends = { certificates: (status.certificates ?? []).map(end), ca: end(status.ca) };
-  return { ...pick(status, "text", "needsAttention", "unknown"), ...ends };
 }

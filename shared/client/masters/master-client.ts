@@ -13,7 +13,7 @@ import { pick } from "../../pick.js";
 import { pluralize } from "../../text/count.js";
 import type { DeploymentRef } from "../../types/deployment.js";
 import type { ShardId } from "../../types/ids.js";
-import { MASTER_SERVICE } from "../../wire/index.js";
+import { MASTER_SERVICE, toPlain } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { BackupCalls } from "./backup-calls.js";
 import { DetailedMasterCalls } from "./detailed-calls.js";
@@ -150,13 +150,7 @@ export class MasterClient {
   ): Promise<MastersPlan> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.plan);
     const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
-    const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
-    return {
-      actions: reply.actions.map((action) => pick(action, "shardId", "hostId", "kind", "reason")),
-      notDone: reply.notDone.map((reason) => pick(reason, "shardId", "text")),
-      shards: reply.shards.map((shard) => pick(shard, "shardId", "health", "margin", "doing", "waiting")),
-      healthyShards: reply.healthyShards,
-    };
+    return toPlain.GetPlanReply(await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun, shardId }));
   }
 
   /** Creates a shard and resolves to its id. Its replicas start within seconds; `waitForShards` waits for them. */
@@ -178,8 +172,8 @@ export class MasterClient {
   ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.adoptShard);
     checkId("shardId", shardId);
-    const request = { shardId, name: options?.name ?? "", ...auditAndDryRunFields(options) };
-    return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
+    const request = { shardId, name: options?.name, ...auditAndDryRunFields(options) };
+    return toPlain.AdoptShardReply(await ask(MASTER_SERVICE.adoptShard, request));
   }
 
   /** Returns the default members and placement of new shards. */
@@ -275,7 +269,7 @@ export class MasterClient {
       ...changeOf(options),
       ...limitsFieldOf(options),
       shardId: await resolveShardRef(ask, shard),
-      revision: options.revision ?? 0,
+      revision: options.revision,
     };
     return (await ask(MASTER_SERVICE.updateShard, request)).plan;
   }
@@ -326,7 +320,7 @@ export class MasterClient {
   /** Like `confirmDeployment`, for ancestors whose founding ids are known. @internal */
   async addAncestors(ancestors: readonly DeploymentRef[], options: OrderOptions): Promise<readonly string[]> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.confirmDeployment);
-    const request = { ancestors: [...ancestors], ...auditAndDryRunFields(options) };
+    const request = { ancestors, ...auditAndDryRunFields(options) };
     return (await ask(MASTER_SERVICE.confirmDeployment, request)).plan;
   }
 
@@ -371,7 +365,7 @@ export class MasterClient {
           progress: checked + now.steps,
         };
       }
-      const findings = now.findings.map((f) => pick(f, "shardId", "verdict", "index", "replicaIds", "text"));
+      const findings = now.findings.map(toPlain.ScrubFinding);
       return { done: { total, checked, equal, whole: isOurs && checked === total, findings } };
     });
   }
@@ -402,18 +396,10 @@ export class MasterClient {
     const reply = await ask(MASTER_SERVICE.recoverShards, {
       shards,
       giveUp: options.giveUp?.length ? await lookUpHostIds(ask, options.giveUp) : [],
-      planHash: options.planHash ?? "",
+      planHash: options.planHash,
       ...auditAndDryRunFields(options),
     });
-    return {
-      ...pick(reply, "planHash", "plan", "lostHosts"),
-      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
-      shards: reply.shards.map((s) => ({
-        ...pick(s, "shardId", "name", "replicaId", "hostId", "mayLose", "knownLost", "operationId"),
-        survivors: (s.survivors ?? []).map((r) => pick(r, "replicaId", "hostId", "lastIndex", "lastTerm", "applied")),
-        lost: (s.lost ?? []).map((r) => pick(r, "replicaId", "hostId", "why")),
-      })),
-    };
+    return toPlain.RecoverShardsReply(reply);
   }
 
   /**
@@ -452,7 +438,7 @@ export class MasterClient {
   async keyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
     if (name === "") throw invalidArgument("the name of the keyspace is empty");
     const { keyspaces } = await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, { name });
-    return keyspaceFromWire(keyspaces[0] ?? {});
+    return keyspaceFromWire(keyspaces[0]);
   }
 
   /** Returns all keyspaces, sorted by name. */
@@ -485,7 +471,7 @@ export class MasterClient {
     const { shards, allowPause } = options;
     const members = changeOf(options);
     const fields = shards === undefined ? members.fields : [...members.fields, "shards"];
-    const growth = { shards: shards === "auto" ? 0 : (shards ?? 0), allowPause: allowPause === true };
+    const growth = { shards: shards === "auto" ? 0 : shards, allowPause };
     const limits = limitsFieldOf(options);
     return (await ask(MASTER_SERVICE.changeKeyspace, { ...members, ...growth, ...limits, fields, name })).plan;
   }
@@ -500,10 +486,10 @@ export class MasterClient {
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.splitShard);
     const shardId = await resolveShardRef(ask, shard);
-    const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunFields(options) };
+    const request = { shardId, allowPause: options?.allowPause, ...auditAndDryRunFields(options) };
     return {
       shardId,
-      ...pick(await ask(MASTER_SERVICE.splitShard, request), "operationId", "expectedPauseMs", "plan"),
+      ...toPlain.SplitShardReply(await ask(MASTER_SERVICE.splitShard, request)),
     };
   }
 
@@ -597,7 +583,7 @@ export class MasterClient {
     const ask = this.#link.ask(options, MASTER_OPTIONS.acknowledge);
     const request = {
       hostIds: await lookUpHostIds(ask, hosts),
-      undo: options?.undo === true,
+      undo: options?.undo,
       ...auditRequestFields(options),
     };
     await ask(MASTER_SERVICE.acknowledgeLoss, request);
@@ -631,12 +617,12 @@ export class MasterClient {
   async confirmRecovery(options: ConfirmRecoveryOptions): Promise<MastersRecovery> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.confirm);
     const request = {
-      deploymentId: options.deploymentId ?? 0,
-      lineage: options.lineage ?? 0,
+      deploymentId: options.deploymentId,
+      lineage: options.lineage,
       ...auditAndDryRunFields(options),
     };
     const reply = await ask(MASTER_SERVICE.confirmRecovery, request);
-    return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
+    return toPlain.ConfirmRecoveryReply(reply);
   }
 
   /** Stops the masters from starting or continuing operations. They still restart a stopped replica on its own host. */
@@ -674,10 +660,10 @@ export class MasterClient {
       // The caller's 0 asks to remove the snapshot rate limit, but in the protocol, 0 means "unchanged". The only way
       // to remove that limit is to reset all limits. To keep the other limits, read their current values with a dry
       // run, and send them along with the reset.
-      const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
-      request = { ...request, limits: { ...workLimitsOf(others), snapshotBytesPerSecond: 0 }, reset: true };
+      const others = toPlain.SetLimitsReply(await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
+      request = { ...request, limits: { ...others, snapshotBytesPerSecond: 0 }, reset: true };
     }
-    return workLimitsOf((await ask(MASTER_SERVICE.setLimits, request)).limits);
+    return toPlain.SetLimitsReply(await ask(MASTER_SERVICE.setLimits, request)).limits;
   }
 
   /** Returns the operations of the masters. Default: only open ones. */
@@ -686,7 +672,7 @@ export class MasterClient {
   ): Promise<readonly MasterOperation[]> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.operations);
     const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
-    const request = { includeFinished: options?.finished === true, shardId };
+    const request = { includeFinished: options?.finished, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
   }
 
@@ -716,16 +702,16 @@ export class MasterClient {
     const ask = this.#link.ask(options, MASTER_OPTIONS.cancel);
     checkId("operationId", operationId);
     const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditRequestFields(options) };
-    return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
+    return toPlain.CancelOperationReply(await ask(MASTER_SERVICE.cancelOperation, request));
   }
 
   /** Returns the events of the masters that match all given filters, oldest first. */
   async events(options?: EventListOptions): Promise<readonly MasterEvent[]> {
     const ask = this.#link.ask(options, MASTER_OPTIONS.events);
-    const { after = 0, shard, keyspace = "", host, since, until } = options ?? {};
+    const { after, shard, keyspace, host, since, until } = options ?? {};
     const shardId = shard === undefined ? 0 : await resolveShardRef(ask, shard);
     const [hostId = ""] = host === undefined ? [] : await lookUpHostIds(ask, [host]);
-    const period = { sinceMs: since?.getTime() ?? 0, untilMs: until?.getTime() ?? 0 };
+    const period = { sinceMs: since?.getTime(), untilMs: until?.getTime() };
     const tenant = { shardId, shardName: typeof shard === "string" && !/^\d+$/.test(shard) ? shard : "", keyspace };
     return (await ask(MASTER_SERVICE.listEvents, { after, ...tenant, hostId, ...period })).events.map(eventFromWire);
   }
@@ -747,7 +733,7 @@ export class MasterClient {
   ): Promise<MasterChange> {
     const request = { ...change, ...auditAndDryRunFields(options) };
     const reply = await this.#link.ask(options, MASTER_OPTIONS.admin)(MASTER_SERVICE.changeMasters, request);
-    return pick(reply, "replicaId", "changed", "plan");
+    return toPlain.ChangeMastersReply(reply);
   }
 
   async #setHosts(
@@ -760,28 +746,17 @@ export class MasterClient {
       change.durationMs === undefined ? MASTER_OPTIONS.hosts : MASTER_OPTIONS.maintenance,
     );
     const hostIds = await lookUpHostIds(ask, hosts);
-    const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunFields(options) };
+    const request = { hostIds, ...change, force: options?.force, ...auditAndDryRunFields(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
   }
 }
 
-function workLimitsOf(wire: { readonly [Name in keyof WorkLimits]?: number | null } | null | undefined): WorkLimits {
-  return {
-    copies: wire?.copies ?? 0,
-    copiesPerHost: wire?.copiesPerHost ?? 0,
-    restartsPerHost: wire?.restartsPerHost ?? 0,
-    requestsPerHost: wire?.requestsPerHost ?? 0,
-    snapshotBytesPerSecond: wire?.snapshotBytesPerSecond ?? 0,
-  };
-}
-
 /** Converts the options to an update request, whose `fields` lists the settings that the caller has given. */
 function changeOf(options: ChangeShardOptions) {
-  const { name, voters, nonVoters: nonVotings, witnesses, place } = options;
-  const placement = place === undefined ? undefined : [...place];
+  const { name, voters, nonVoters: nonVotings, witnesses, place: placement } = options;
   const given = Object.entries({ name, voters, nonVotings, witnesses, placement }).filter(([, v]) => v !== undefined);
   const fields = given.map(([field]) => field);
-  return { ...Object.fromEntries(given), fields, force: options.force === true, ...auditAndDryRunFields(options) };
+  return { ...Object.fromEntries(given), fields, force: options.force, ...auditAndDryRunFields(options) };
 }
 
 /** Key by which `watchShards` detects changes. It omits the applied index, which changes all the time. */

@@ -2,12 +2,12 @@
  * Converts the masters' replies to plain objects. A missing protobuf field gets its default value, unless the field is
  * declared optional here. The CLI prints these objects with `--json`, and custom planner modules receive them.
  */
-import type { drumline } from "#gen/drumline.js";
+
+import { pick } from "../../pick.js";
 import { transferTimeLeftMs } from "../../text/size-text.js";
 import type { ShardPlacement } from "../../types/placement.js";
-import type { SnapshotTransferProgress } from "../../types/replica-report.js";
 import type { ShardLimits } from "../../types/shard-limits.js";
-import { limitsFromWire, type ShardLimitsOnWire } from "../../wire/index.js";
+import { limitsFromWire, messages, type Received, toPlain } from "../../wire/index.js";
 
 /** A member of a shard, as the masters see it. */
 export interface ManagedReplica {
@@ -249,164 +249,101 @@ export interface ShardOutage {
 /** The role names, indexed by the values of the protobuf enum `Role`. */
 const ROLES = ["", "voter", "nonVoting", "witness"] as const;
 
-function copyFromWire(copy: drumline.v1.CopyProgress.$Properties | null | undefined): SnapshotTransferProgress {
-  const { sentBytes = 0, totalBytes = 0, bytesPerSecond = 0 } = copy ?? {};
-  return { sentBytes: sentBytes ?? 0, totalBytes: totalBytes ?? 0, bytesPerSecond: bytesPerSecond ?? 0 };
-}
-
-function limitsOf(wire: ShardLimitsOnWire): { readonly limits?: ShardLimits } {
+function limitsOf(wire: Received.ShardLimits | null): { readonly limits?: ShardLimits } {
   const limits = limitsFromWire(wire);
   return limits === undefined ? {} : { limits };
 }
 
-export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
+function isoTime(wallClockMs: number): string {
+  return new Date(wallClockMs).toISOString();
+}
+
+export function shardFromWire(s: Received.Shard): ManagedShard {
+  const { load, splitInto, writeRefusal, appFailure, crowdedLabel } = s;
+  const { writesPerSecond = 0, readsPerSecond = 0, bytesPerSecond = 0, sizeBytes = 0 } = load ?? {};
   return {
-    shardId: s.shardId ?? 0,
-    name: s.name ?? "",
-    app: s.app ?? "",
-    state: s.state ?? "",
-    reason: s.reason ?? "",
-    voters: s.voters ?? 0,
-    nonVotings: s.nonVotings ?? 0,
-    witnesses: s.witnesses ?? 0,
-    placement: s.placement ?? [],
-    holdUntilMs: s.holdUntilMs ?? 0,
-    configChangeIndex: s.configChangeIndex ?? 0,
-    lineage: s.lineage ?? 0,
-    leaderReplicaId: s.leaderReplicaId ?? 0,
-    leaderTerm: s.leaderTerm ?? 0,
-    operationId: s.operationId ?? 0,
-    revision: s.revision ?? 0,
-    writesPerSecond: s.load?.writesPerSecond ?? 0,
-    readsPerSecond: s.load?.readsPerSecond ?? 0,
-    bytesPerSecond: s.load?.bytesPerSecond ?? 0,
-    sizeBytes: s.load?.sizeBytes ?? 0,
+    ...toPlain.Shard(s),
+    writesPerSecond,
+    readsPerSecond,
+    bytesPerSecond,
+    sizeBytes,
     ...limitsOf(s.limits),
-    replicas: (s.replicas ?? []).map((r) => ({
-      replicaId: r.replicaId ?? 0,
-      hostId: r.hostId ?? "",
-      role: ROLES[r.role ?? 0] ?? "",
-      isLeader: r.isLeader ?? false,
-      applied: r.applied ?? 0,
-      ...(r.unready ? { unready: r.unready } : {}),
-      ...(r.appliedAgeMs ? { appliedAgeMs: r.appliedAgeMs } : {}),
-      running: r.running ?? false,
-      fault: r.fault ?? "",
-      version: r.version ?? "",
-      copiedBytes: r.copy?.sentBytes ?? 0,
-      copyBytes: r.copy?.totalBytes ?? 0,
-      copyLeftMs: transferTimeLeftMs(copyFromWire(r.copy)),
-      ...(r.catchUp ? { catchUp: r.catchUp } : {}),
-    })),
-    ...(s.splitInto?.length ? { splitInto: s.splitInto } : {}),
-    ...(s.writeRefusal ? { writeRefusal: s.writeRefusal } : {}),
-    ...(s.appFailure ? { appFailure: s.appFailure } : {}),
-    ...(s.crowdedLabel ? { crowdedLabel: s.crowdedLabel } : {}),
+    replicas: s.replicas.map(replicaFromWire),
+    ...(splitInto.length > 0 && { splitInto }),
+    ...(writeRefusal && { writeRefusal }),
+    ...(appFailure && { appFailure }),
+    ...(crowdedLabel && { crowdedLabel }),
   };
 }
 
-export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
+function replicaFromWire(r: Received.ShardReplica): ManagedReplica {
+  const { copy, catchUp } = r;
   return {
-    hostId: h.hostId ?? "",
-    state: h.state ?? "",
-    wanted: h.wanted ?? "",
-    reason: h.reason ?? "",
-    raftAddress: h.raftAddress ?? "",
-    apiAddress: h.apiAddress ?? "",
-    region: h.region ?? "",
-    labels: h.labels ?? {},
-    reserved: h.reserved ?? "",
-    apps: h.apps ?? [],
-    silentMs: h.silentMs ?? 0,
+    ...toPlain.ShardReplica(r),
+    role: ROLES[r.role] ?? "",
+    copiedBytes: copy?.sentBytes ?? 0,
+    copyBytes: copy?.totalBytes ?? 0,
+    copyLeftMs: copy ? transferTimeLeftMs(toPlain.CopyProgress(copy)) : 0,
+    ...(catchUp && { catchUp }),
+  };
+}
+
+export function hostFromWire(h: Received.Host): ManagedHost {
+  const load = h.load ?? messages.HostLoad.fromObject({});
+  return {
+    ...pick(h, "hostId", "state", "wanted", "reason", "raftAddress", "apiAddress", "region", "labels", "reserved"),
+    apps: h.apps,
+    silentMs: h.silentMs,
     // Fall back to `members`: a master knows no load for a host that died before the master began to get reports.
-    replicas: h.load?.replicas ?? h.members ?? 0,
-    leaders: h.load?.leaders ?? 0,
-    diskUsedBytes: h.load?.diskUsedBytes ?? 0,
-    diskFreeBytes: h.load?.diskFreeBytes ?? 0,
-    heapUsedBytes: h.load?.heapLiveBytes ?? 0,
-    heapLimitBytes: h.load?.heapLimitBytes ?? 0,
-    rssBytes: h.load?.rssBytes ?? 0,
-    diskWriteMs: h.load?.diskWriteMs ?? 0,
-    loopDelayMs: h.load?.loopDelayMs ?? 0,
-    cpuPercent: h.load?.cpuPercent ?? 0,
-    writesPerSecond: h.load?.writesPerSecond ?? 0,
-    writeMicros: h.load?.writeMicros ?? 0,
+    replicas: h.load?.replicas ?? h.members,
+    ...pick(load, "leaders", "diskUsedBytes", "diskFreeBytes"),
+    heapUsedBytes: load.heapLiveBytes,
+    heapLimitBytes: load.heapLimitBytes,
+    ...pick(load, "rssBytes", "diskWriteMs", "loopDelayMs", "cpuPercent", "writesPerSecond", "writeMicros"),
     incarnation: h.incarnation?.counter ?? 0,
-    dataSetId: h.dataSetId ?? "",
-    maintenanceUntilMs: h.maintenanceUntilMs ?? 0,
-    members: h.members ?? 0,
-    drainedFrom: h.drainedFrom ?? 0,
-    drainRemainingMs: h.drainRemainingMs ?? 0,
-    acknowledged: h.acknowledged ?? false,
-    version: h.version ?? "",
-    featureLevel: h.featureLevel ?? 0,
-    startedAtMs: h.startedAtMs ?? 0,
+    ...pick(h, "dataSetId", "maintenanceUntilMs", "members", "drainedFrom", "drainRemainingMs", "acknowledged"),
+    ...pick(h, "version", "featureLevel", "startedAtMs"),
   };
 }
 
-export function operationFromWire(o: drumline.v1.Operation.$Properties): MasterOperation {
+export function operationFromWire(o: Received.Operation): MasterOperation {
+  const history = o.history.map(({ wallClockMs, text }) => ({ at: isoTime(wallClockMs), text }));
+  return { ...toPlain.Operation(o), history };
+}
+
+export function eventFromWire(e: Received.Event): MasterEvent {
   return {
-    operationId: o.operationId ?? 0,
-    shardId: o.shardId ?? 0,
-    kind: o.kind ?? "",
-    state: o.state ?? "",
-    reason: o.reason ?? "",
-    steps: o.steps ?? [],
-    step: o.step ?? 0,
-    detail: o.detail ?? "",
-    ageMs: o.ageMs ?? 0,
-    history: (o.history ?? []).map((note) => {
-      return { at: new Date(note.wallClockMs ?? 0).toISOString(), text: note.text ?? "" };
-    }),
+    sequence: e.sequence,
+    at: isoTime(e.wallClockMs),
+    ...pick(e, "severity", "kind", "shardId", "shardName", "hostId", "text"),
+    ...(e.outages.length > 0 && { outages: e.outages.map(outageFromWire) }),
   };
 }
 
-export function eventFromWire(e: drumline.v1.Event.$Properties): MasterEvent {
+function outageFromWire({ shardId, shardName, beganAtMs, endedAtMs, isUpperBound }: Received.ShardOutage): ShardOutage {
   return {
-    sequence: e.sequence ?? 0,
-    at: new Date(e.wallClockMs ?? 0).toISOString(),
-    severity: e.severity ?? "",
-    kind: e.kind ?? "",
-    shardId: e.shardId ?? 0,
-    shardName: e.shardName ?? "",
-    hostId: e.hostId ?? "",
-    text: e.text ?? "",
-    ...(e.outages?.length ? { outages: e.outages.map(outageFromWire) } : {}),
+    shardId,
+    shardName,
+    ...(beganAtMs > 0 && { beganAt: isoTime(beganAtMs) }),
+    ...(endedAtMs > 0 && { endedAt: isoTime(endedAtMs) }),
+    isUpperBound,
   };
 }
 
-function outageFromWire(o: drumline.v1.ShardOutage.$Properties): ShardOutage {
+/** Returns a keyspace with only zeros and empty values if the masters have sent none. */
+export function keyspaceFromWire(sent: Received.Keyspace | null | undefined): ManagedKeyspace {
+  const k = sent ?? messages.Keyspace.fromObject({});
+  const { copy, autoShards, wantedShards, retiredShardIds, splitOperationId, failedSplits, growth } = k;
   return {
-    shardId: o.shardId ?? 0,
-    shardName: o.shardName ?? "",
-    ...(o.beganAtMs ? { beganAt: new Date(o.beganAtMs).toISOString() } : {}),
-    ...(o.endedAtMs ? { endedAt: new Date(o.endedAtMs).toISOString() } : {}),
-    isUpperBound: o.isUpperBound ?? false,
-  };
-}
-
-export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKeyspace {
-  return {
-    name: k.name ?? "",
-    app: k.app ?? "",
-    voters: k.voters ?? 0,
-    nonVotings: k.nonVotings ?? 0,
-    witnesses: k.witnesses ?? 0,
-    placement: k.placement ?? [],
+    ...pick(k, "name", "app", "voters", "nonVotings", "witnesses", "placement"),
     ...limitsOf(k.limits),
-    ...(k.copy ? { copy: k.copy } : {}),
-    ...(k.autoShards ? { wantedShards: "auto" } : k.wantedShards ? { wantedShards: k.wantedShards } : {}),
-    ...(k.retiredShardIds?.length ? { retiredShards: k.retiredShardIds } : {}),
-    ...(k.splitOperationId ? { splitOperationId: k.splitOperationId } : {}),
-    ...(k.failedSplits ? { failedSplits: k.failedSplits } : {}),
-    ...(k.growth ? { growth: k.growth } : {}),
-    shards: (k.shards ?? []).map((shard) => ({
-      firstSlot: shard.firstSlot ?? 0,
-      lastSlot: shard.lastSlot ?? 0,
-      shardId: shard.shardId ?? 0,
-      state: shard.state ?? "",
-      reason: shard.reason ?? "",
-    })),
+    ...(copy && { copy }),
+    ...(autoShards ? { wantedShards: "auto" } : wantedShards > 0 && { wantedShards }),
+    ...(retiredShardIds.length > 0 && { retiredShards: retiredShardIds }),
+    ...(splitOperationId > 0 && { splitOperationId }),
+    ...(failedSplits > 0 && { failedSplits }),
+    ...(growth && { growth }),
+    shards: k.shards.map(toPlain.KeyspaceShard),
   };
 }
 

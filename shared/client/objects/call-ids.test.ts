@@ -7,7 +7,7 @@ import type { OpError } from "../../errors.js";
 import { checkDeadlineNotTooFar, deadlinePassedError, shardTimeMsFromDeadlineError } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
 import { errorFromWire } from "../../wire/grpc-status.js";
-import { errorWithOutcome } from "../../wire/index.js";
+import { errorWithOutcome, messages, type Sent } from "../../wire/index.js";
 import { CallIds } from "./call-ids.js";
 
 const NOON = 1_800_000_000_000;
@@ -116,7 +116,8 @@ test("a named command whose time runs out while it asks for the shard's time fai
 
 test("a rejection for the deadline reports the shard's time, and other errors do not", () => {
   const id = { client: "c", number: 3, latestMs: NOON, confirmed: 0 };
-  const timeOf = (sent: Parameters<typeof errorFromWire>[0]) => shardTimeMsFromDeadlineError(errorFromWire(sent), id);
+  const timeOf = (sent: Sent.ErrorDetail) =>
+    shardTimeMsFromDeadlineError(errorFromWire(messages.ErrorDetail.fromObject(sent)), id);
   assert.equal(timeOf({ code: "DL_ERR_CALL_EXPIRED", reason: "deadline", lateMs: 25 }), NOON + 25);
   assert.equal(timeOf({ code: "DL_ERR_INVALID_ARGUMENT", reason: "deadline", lateMs: -700_000 }), NOON - 700_000);
   assert.equal(timeOf({ code: "DL_ERR_CALL_EXPIRED", reason: "other", detail: "a.b: 25 ms late" }), undefined);

@@ -78,7 +78,14 @@ class Scenario extends SystemRun {
     const ask = (planHash: string) => {
       const { master } = this;
       const context = { env: master.options.env, master, view: master.loop.view() ?? assert.fail() };
-      const request = { shards: [{ shardId: SHARD }], giveUp: [], reason: "", by: "", planHash, dryRun: !planHash };
+      const request = {
+        shards: [{ shardId: SHARD, replicaId: 0 }],
+        giveUp: [],
+        reason: "",
+        by: "",
+        planHash,
+        dryRun: !planHash,
+      };
       return world.until(recoverShards(context, master.loop.lastPlan ?? assert.fail(), request));
     };
     await world.run(this.system.timing.downMs);

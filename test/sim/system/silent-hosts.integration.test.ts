@@ -5,6 +5,7 @@ import { recoverShards } from "../../../master/api/recover-shards.js";
 import { restoreShards } from "../../../master/api/restore-shards.js";
 import { describeWaitReasons } from "../../../master/plan/index.js";
 import type { HostId } from "../../../shared/types/ids.js";
+import { messages } from "../../../shared/wire/index.js";
 import { drawOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
@@ -67,7 +68,7 @@ class World {
   }
 
   recover(more: { shards?: { shardId: number }[]; giveUp?: HostId[]; planHash?: string } = {}) {
-    const request = { ...WHO, shards: [], giveUp: [], planHash: "", dryRun: more.planHash === undefined, ...more };
+    const request = messages.RecoverShardsRequest.fromObject({ ...WHO, dryRun: more.planHash === undefined, ...more });
     return this.system.world.until(recoverShards(this.leading, this.leading.plan, request));
   }
 

@@ -13,6 +13,7 @@ import { SimBroker } from "../../../nodehost/testkit/bus/sim-broker.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
+import { messages } from "../../../shared/wire/index.js";
 import { seedsOf } from "../../kit/volume.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
 import { olderMasterClient, olderTransport } from "./older-host.js";
@@ -90,7 +91,7 @@ class Deployment {
     const context = { env: master.options.env, master, settings: SETTINGS, signal: new AbortController().signal };
     const members = { voters, nonVotings: 0, witnesses: 0, placement: [] };
     const request = { key: `of-${voters}`, app: "kv", name: "", count: 1, dryRun: false, shardId: 0, ...members };
-    return this.cluster.world.until(createShards(context, request));
+    return this.cluster.world.until(createShards(context, messages.CreateShardRequest.fromObject(request)));
   }
 
   async startMaster(): Promise<void> {
