@@ -17,8 +17,7 @@ import { eventually } from "../kit/wait.js";
 import { accounts, Bank, Depositors, GUIDE, PRINTED_TIME } from "./kit-archive.js";
 import { Account } from "./kit-archive-app.js";
 
-const UNDO = "docs/operate/bad-release.md";
-const BACKUPS = "docs/operate/backups.md";
+const ARCHIVES = "docs/operate/archives.md";
 
 async function open(t: TestContext, count: number, callers: number) {
   const bank = await Bank.create(t);
@@ -39,11 +38,11 @@ test("the 100 of 5,000 accounts that a release has corrupted are corrected, and 
   await bank.serve();
   await bank.nextMark(archiver);
 
-  await bank.type(printed(UNDO, "--changed-after").replace(PRINTED_TIME, released));
-  saveFiles(bank.dir, { "correct.mjs": printed(UNDO, "isSpoiled") });
+  await bank.type(printed(ARCHIVES, "--changed-after").replace(PRINTED_TIME, released));
+  saveFiles(bank.dir, { "correct.mjs": printed(ARCHIVES, "isSpoiled") });
   const corrected: string[] = [];
   for (let [round, code]: [number, unknown] = [1, 1]; code !== 0; round++) {
-    const command = bank.start(printed(UNDO, "corrections.jsonl"));
+    const command = bank.start(printed(ARCHIVES, "corrections.jsonl"));
     code = await command.exited;
     const named = [...command.output.matchAll(/^not replaced: account "(\w+)"/gm)].map(([, key]) => key);
     assert.ok(code === Math.sign(named.length) && round < 50, command.output);
@@ -92,7 +91,7 @@ test("every mark is right after kills, a failed write, a split and a gap, and a 
   for (const mark of marks) depositors.check(exportOf(bank.archive, { at: mark.to }).objects, mark);
   t.diagnostic(`${marks.length} marks, ${depositors.acknowledged} deposits`);
 
-  const exporting = printed(GUIDE, "--at").replace(PRINTED_TIME, "now").trim();
+  const exporting = printed(ARCHIVES, "earlier.jsonl").replace(PRINTED_TIME, "now").trim();
   for (const damage of ["truncate -s -40", "rm"]) {
     const output = await bank.type(`${damage} archive/${bases[1]}/000001.jsonl && ! ${exporting} && ! ls earlier*`);
     assert.match(output, /DL_ERR_ARCHIVE_DAMAGED.*000001.jsonl is (cut off|missing)/);
@@ -114,8 +113,8 @@ for (const place of ["its directory", "a bucket"]) {
     archiver.signal(place === "a bucket" ? "SIGTERM" : "SIGKILL");
     await archiver.exited;
     const mark = marksOf(bank.archive).at(-1);
-    let rescue = printed(BACKUPS, "rescued.jsonl").replace(PRINTED_TIME, new Date().toISOString());
-    const crontab = printed(BACKUPS, "--immutable").replace(/^(\S+ ){5}/gm, "");
+    let rescue = printed(ARCHIVES, "rescued.jsonl").replace(PRINTED_TIME, new Date().toISOString());
+    const crontab = printed(ARCHIVES, "--immutable").replace(/^(\S+ ){5}/gm, "");
     if (place === "a bucket") {
       const bucket = await startBucket(t);
       mkdirSync(join(bucket.directory, "../shop-archive"));

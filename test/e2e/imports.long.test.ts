@@ -14,7 +14,7 @@ import { HANG_MS } from "../kit/wait.js";
 import { Bank, PRINTED_TIME } from "./kit-archive.js";
 import { awaitIdle, checkRecovery } from "./kit-recovery.js";
 
-const UNDO = "docs/operate/bad-release.md";
+const ARCHIVES = "docs/operate/archives.md";
 const APP = new URL("../kit/savings-app.js", import.meta.url);
 
 test("a bank recovered from its archive equals its restored backup, also if the import is killed", async (t) => {
@@ -41,8 +41,8 @@ test("a correction under live payouts and replies leaves none stuck, and applies
   const released = new Date().toISOString();
   await Promise.all(accounts.map((account) => account.damage()));
   await bank.nextMark(archiver);
-  await bank.type(printed(UNDO, "--changed-after").replace(PRINTED_TIME, released));
-  saveFiles(bank.dir, { "correct.mjs": printed(UNDO, "isSpoiled") });
+  await bank.type(printed(ARCHIVES, "--changed-after").replace(PRINTED_TIME, released));
+  saveFiles(bank.dir, { "correct.mjs": printed(ARCHIVES, "isSpoiled") });
 
   const payOut = async (key: string): Promise<void> => {
     await client.object(Account, key).payOut();
@@ -55,7 +55,7 @@ test("a correction under live payouts and replies leaves none stuck, and applies
   let withOpenWork = 0;
   const correct = async (): Promise<void> => {
     for (let round = 1; code !== 0; round++) {
-      const command = bank.start(printed(UNDO, "corrections.jsonl"));
+      const command = bank.start(printed(ARCHIVES, "corrections.jsonl"));
       code = await command.exited;
       assert.ok(round < 50 && !/warning|dropped|DL_ERR/.test(command.output), command.output);
       for (const [key, { state }] of bank.read("corrections.jsonl")) {

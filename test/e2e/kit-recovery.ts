@@ -26,7 +26,7 @@ export async function checkRecovery(t: TestContext, bank: Bank, site: Site): Pro
   const { dueMs, loss } = await trade(bank, await site.connect("main"));
   await site.startEmpty();
   await eventually("the orders are overdue", () => Date.now() > dueMs + 1);
-  const rescue = printed("docs/operate/backups.md", "rescued.jsonl")
+  const rescue = printed("docs/operate/archives.md", "rescued.jsonl")
     .replace(PRINTED_TIME, loss)
     .replace("rclone copy offsite:shop-archive", "cp -r archive")
     .replace(" --master ./data", "");

@@ -23,7 +23,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 
 const BACKUPS = "docs/operate/backups.md";
 const RECOVERY = "docs/operate/recovery.md";
-const REPORTS = "docs/operate/reports.md";
+const REPORTS = "docs/operate/export-import.md";
 /** Starts faster than npx, and never asks a registry. */
 const NPX = 'npx() { PATH="node_modules/.bin:$PATH" "$@"; }';
 const NO_RCLONE = skipWithoutRclone();

@@ -33,7 +33,8 @@ async function startDev(t: TestContext) {
 
 test("the program of the guide prints what its comments say", async (t) => {
   const { cwd, master, hosts, backups } = await startDev(t);
-  const program = Array.from(read(GUIDE).matchAll(/^```js\n(.*?)^```$/gms), ([, code]) => code)
+  const [walkthrough = ""] = read(GUIDE).split("\n## Limits for tenants\n");
+  const program = Array.from(walkthrough.matchAll(/^```js\n(.*?)^```$/gms), ([, code]) => code)
     .join("")
     .replace("127.0.0.1:7831", master)
     .replace("127.0.0.1:7801,127.0.0.1:7811", hosts)

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- tenants`: measures on real processes what the other tenants notice when two tenants exceed their
- * limits. Exits with 1 if a goal is missed. See docs/operate/tenant-limits.md.
+ * limits. Exits with 1 if a goal is missed. See docs/operate/tenants.md.
  */
 import { once } from "node:events";
 import { mkdtemp } from "node:fs/promises";

@@ -1,5 +1,5 @@
 /**
- * The file names and line formats of an archive (docs/reference/archive.md). An archive consists of bases. A base is a
+ * The file names and line formats of an archive (docs/operate/archives.md). An archive consists of bases. A base is a
  * directory of numbered files, which together hold one continuous stretch of the change feed: a listing of all objects,
  * and then the changes that followed it.
  *
