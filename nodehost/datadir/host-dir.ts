@@ -289,7 +289,7 @@ function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir:
  * Makes btrfs write files in place, as ext4 does. By default btrfs writes changed blocks to new locations, so
  * overwriting existing data can fail on a full disk, which would stop the host. A directory's attribute C turns off
  * this copy-on-write for new files below the directory. Setting the attribute works only for an empty directory,
- * because existing files keep their attributes. Failures are ignored; docs/reference/shards.md describes how to check
+ * because existing files keep their attributes. Failures are ignored; docs/reference/limits.md describes how to check
  * the attribute.
  */
 async function writeInPlace(directory: string): Promise<void> {

@@ -108,11 +108,11 @@ test("npm scripts named in documents exist", () => {
   }
 });
 
-test("docs/reference/dependencies.md gives the reason for each package", () => {
+test("docs/internals/dependencies.md gives the reason for each package", () => {
   const manifest: { dependencies: Record<string, string>; devDependencies: Record<string, string> } = JSON.parse(
     read("package.json"),
   );
-  const cells = [...read("docs/reference/dependencies.md").matchAll(/^\| (`[^|]+`) \| \S.* \|$/gm)].map(
+  const cells = [...read("docs/internals/dependencies.md").matchAll(/^\| (`[^|]+`) \| \S.* \|$/gm)].map(
     ([, cell = ""]) => cell,
   );
   const named = cells.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name));
