@@ -28,7 +28,7 @@ commands: {
 
 /** The object of README.md with a further command, and the program that calls it. */
 const MODULE = firstProgramOf("README.md").replace("commands: {", WITHDRAW);
-const PROGRAM = firstProgramOf("docs/objects/developing.md");
+const PROGRAM = firstProgramOf("docs/objects/running.md");
 
 function firstProgramOf(page: string): string {
   return /```js\n([^`]*)```/.exec(readFileSync(join(ROOT, page), "utf8"))?.[1] ?? "";
