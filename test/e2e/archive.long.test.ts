@@ -14,10 +14,9 @@ import { all } from "../kit/data-model.js";
 import { saveFiles } from "../kit/project.js";
 import { printed } from "../kit/recipes.js";
 import { eventually } from "../kit/wait.js";
-import { accounts, Bank, Depositors, GUIDE, PRINTED_TIME } from "./kit-archive.js";
+import { ARCHIVES, accounts, Bank, Depositors, GUIDE, PRINTED_TIME } from "./kit-archive.js";
 import { Account } from "./kit-archive-app.js";
 
-const ARCHIVES = "docs/operate/archives.md";
 
 async function open(t: TestContext, count: number, callers: number) {
   const bank = await Bank.create(t);
@@ -78,11 +77,11 @@ test("every mark is right after kills, a failed write, a split and a gap, and a 
     await archiver.exited;
   }
   // This cuts a write short without root. archive.root.test.ts fills a disk.
-  const limited = bank.start(`ulimit -f 2000; exec ${printed(GUIDE, "--keep")}`);
+  const limited = bank.start(`ulimit -f 2000; exec ${printed(ARCHIVES, "--keep")}`);
   assert.equal(await limited.exited, 70, limited.output);
   const archiver = bank.archiver();
   await bank.nextMark(archiver);
-  assert.match(await bank.type(`! ${printed(GUIDE, "--keep")}`), /DL_ERR_DIRECTORY_LOCKED/);
+  assert.match(await bank.type(`! ${printed(ARCHIVES, "--keep")}`), /DL_ERR_DIRECTORY_LOCKED/);
   await depositors.stop();
   archiver.signal("SIGTERM");
   assert.equal(await archiver.exited, 0);

@@ -11,10 +11,9 @@ import { saveFiles } from "../kit/project.js";
 import { printed } from "../kit/recipes.js";
 import { Account } from "../kit/savings-app.js";
 import { HANG_MS } from "../kit/wait.js";
-import { Bank, PRINTED_TIME } from "./kit-archive.js";
+import { ARCHIVES, Bank, PRINTED_TIME } from "./kit-archive.js";
 import { awaitIdle, checkRecovery } from "./kit-recovery.js";
 
-const ARCHIVES = "docs/operate/archives.md";
 const APP = new URL("../kit/savings-app.js", import.meta.url);
 
 test("a bank recovered from its archive equals its restored backup, also if the import is killed", async (t) => {

@@ -19,6 +19,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { Account, ROWS_KEPT } from "./kit-archive-app.js";
 
 export const GUIDE = "docs/objects/following.md";
+export const ARCHIVES = "docs/operate/archives.md";
 /** The time in the commands of the manual. */
 export const PRINTED_TIME = "2030-01-31 14:05";
 
@@ -79,7 +80,7 @@ export class Bank {
   }
 
   archiver(keep = "7d"): OpenCommand {
-    return this.start(`exec ${printed(GUIDE, "--keep").replace("7d", keep)}`);
+    return this.start(`exec ${printed(ARCHIVES, "--keep").replace("7d", keep)}`);
   }
 
   get archive(): string {
