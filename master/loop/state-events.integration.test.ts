@@ -140,7 +140,7 @@ test("the text of an event that is too long for shard 0 ends after a whole word"
   world.step();
   const evidence = "a-long-word ".repeat(100);
   const status = { shardId: 1, health: "inconsistent", unavailable: true, margin: -1, doing: "" } as const;
-  const shards = [{ ...status, waits: [{ kind: "inconsistent", evidence } as const] }];
+  const shards = [{ ...status, waits: [{ kind: "inconsistent", text: evidence } as const] }];
   const [event] = new StateEvents().of(world.view(), { ...(world.lastPlan ?? assert.fail()), shards });
   assert.ok(event?.kind === "appendEvent");
   assert.match(event.text, /^(a-long-word )+a-long-word…$/);

@@ -1,8 +1,8 @@
 /** Public interface of master/plan: the planner, the placement of new shards, and explanations. */
-import type { ReplicaLocation, ShardSpec } from "../db/index.js";
+import type { ShardSpec } from "../db/index.js";
 import { PlanContext } from "./pass/plan-context.js";
 import type { PlanView } from "./pass/types.js";
-import { chooseInitialVoterHosts } from "./placement/placement.js";
+import { chooseInitialVoterHosts, type NewShardPlacement } from "./placement/placement.js";
 
 export {
   type DrainForecast,
@@ -38,7 +38,10 @@ export {
   type ShardStatus,
   type ShardWaitReasons,
 } from "./pass/types.js";
+export { describeWaitReasons } from "./pass/wait-text.js";
+export type { WaitReason } from "./pass/waits.js";
 export { buildCapacityStatus, type CapacityStatus, hostCapacityWarnings } from "./placement/capacity-notes.js";
+export type { NewShardPlacement } from "./placement/placement.js";
 export { SpreadTracker } from "./placement/spread-tracker.js";
 export { planHostRecordUpdates, runPlanningPass, runPlanningPassInSteps } from "./plan.js";
 export { EXPORT_DIRECTORY_PATTERN, planRestore, type RestorePlan } from "./repair/restore.js";
@@ -55,14 +58,6 @@ export {
 export { findUnrecordedSplitParent } from "./split/unknown-split.js";
 export { msUntilHostRemoval } from "./upkeep/dead-hosts.js";
 
-import { describeHostShortage } from "./pass/wait-text.js";
-
-export { describeWaitReasons } from "./pass/wait-text.js";
-export type { WaitReason } from "./pass/waits.js";
-
-/** The hosts for the initial voters of a new shard, or the reason why there are not enough hosts. */
-export type NewShardPlacement = { readonly places: readonly ReplicaLocation[] } | { readonly reason: string };
-
 /** Returns a function that places new shards. Each placement takes the earlier ones into account. */
 export function newShardPlacer(
   view: PlanView,
@@ -70,10 +65,7 @@ export function newShardPlacer(
   acceptsAbsent = true,
 ): (spec: ShardSpec) => NewShardPlacement {
   const ctx = new PlanContext(view, view.detector.effectiveMs, seed);
-  return (spec) => {
-    const placement = chooseInitialVoterHosts(ctx, spec, acceptsAbsent);
-    return "places" in placement ? placement : { reason: describeHostShortage(placement) };
-  };
+  return (spec) => chooseInitialVoterHosts(ctx, spec, acceptsAbsent);
 }
 export { featureLevelNoteLines, hostFeatureLevelNote, maxFeatureLevelAllowedByHosts } from "./facts/host-levels.js";
 export { checkOperationCancelable } from "./repair/replacement.js";

@@ -36,7 +36,7 @@ import { planKeyspaceGrowth } from "./growth/growth.js";
 import { EMPTY_PLAN_MEMORY } from "./pass/memory.js";
 import { PlanContext } from "./pass/plan-context.js";
 import type { Plan, PlannedAction, PlanView, ShardStatus, ShardWaitReasons } from "./pass/types.js";
-import { createNonBlockingNote, type FullHostReliefObstacle, type WaitReason } from "./pass/waits.js";
+import { createNonBlockingNote, type WaitReason } from "./pass/waits.js";
 import { explainRepairBacklog, type RepairBacklog } from "./repair/backlog.js";
 import { buildMasterCommandAction } from "./repair/host-requests.js";
 import { planLeaderTransfersOffSlowHosts } from "./repair/leader-transfers.js";
@@ -97,7 +97,7 @@ export function* runPlanningPassInSteps(view: PlanView, nowMs: number, seed: num
   yield;
   const { actions: relieving, unrelieved } = yield* planMovesOffFullHosts(ctx, backlog.inAll + backlog.perHost > 0);
   notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
-  if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
+  if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", text: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* planMovesFromPlannerModule(ctx, statuses);
   const leaders = yield* balanceLeaders(ctx);
   // Replica balancing waits for repairs that are running or are queued behind a concurrency limit. It does not wait for
@@ -152,20 +152,18 @@ function ofPlanner(wait: WaitReason): ShardWaitReasons {
   return { shardId: 0, waits: [wait] };
 }
 
-function hostNotes(
-  { slow, view }: PlanContext,
-  unrelieved: ReadonlyMap<HostId, readonly FullHostReliefObstacle[]>,
-): WaitReason[] {
+function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, string>): WaitReason[] {
   const isolated = [...view.detector.hosts.values()].filter(({ state }) => state === "Isolated");
   return [
-    ...[...slow.hosts].map(([hostId, why]) =>
-      createNonBlockingNote("slowHost", `moving leaders off slow host ${hostId}: ${why}`),
+    ...[...slow.hosts].map(([hostId, why]) => createNonBlockingNote(`moving leaders off slow host ${hostId}: ${why}`)),
+    ...isolated.map(({ hostId, reason }) => createNonBlockingNote(`host ${hostId} gets no replicas: ${reason}`)),
+    ...(slow.tooMany === "" ? [] : [createNonBlockingNote(slow.tooMany)]),
+    ...[...unrelieved].map(
+      ([hostId, why]): WaitReason => ({
+        kind: "relief",
+        text: `host ${hostId} is low on disk space or heap, and keeps its replicas: ${why}`,
+      }),
     ),
-    ...isolated.map(({ hostId, reason }) =>
-      createNonBlockingNote("isolatedHost", `host ${hostId} gets no replicas: ${reason}`),
-    ),
-    ...(slow.tooMany === "" ? [] : [createNonBlockingNote("slowHost", slow.tooMany)]),
-    ...[...unrelieved].map(([hostId, obstacles]): WaitReason => ({ kind: "relief", hostId, obstacles })),
   ];
 }
 

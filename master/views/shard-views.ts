@@ -203,9 +203,7 @@ export function collectShardWarnings({ view, plan: { shards } }: LeadingMasterSt
     .map((s) => `shard ${s.shardId} refuses writes: ${s.refusal}`);
   const lagging = shards.filter(({ lag }) => lag).map(({ shardId, lag }) => `shard ${shardId}: ${lag}`);
   const throwing = shards.flatMap(({ shardId, waits }) =>
-    waits.flatMap((wait) =>
-      wait.kind === "finding" && wait.about === "leaderWork" ? `shard ${shardId}: ${wait.text}` : [],
-    ),
+    waits.flatMap((wait) => (wait.kind === "leaderWorkFails" ? `shard ${shardId}: ${wait.text}` : [])),
   );
   return {
     shardsRefusingWrites: refusing.length,

@@ -109,7 +109,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "zombie-without-leader",
     file: "master/plan/repair/housekeeping.ts",
-    find: '  if (leader === undefined) return "noLeader";\n',
+    find: '  if (leader === undefined) return "no leader confirms it";\n',
     replace: "  if (leader === undefined) return undefined;\n",
     invariant: "a replica is cleaned up without its leader's statement that it is no member",
     tests: ["master/plan/rules.integration.test.ts"],
@@ -238,8 +238,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "recovery-though-quorum-is-back",
     file: "master/plan/repair/shard-recovery.ts",
-    find: "    return loss.over\n",
-    replace: "    return !loss.over\n",
+    find: "    return loss.over ?",
+    replace: "    return !loss.over ?",
     invariant: "a recovery does not end when the quorum returns first",
     tests: ["master/plan/repair/shard-recovery.test.ts"],
   },

@@ -6,7 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
-import { describeWaitReason, describeWaitReasons } from "../pass/wait-text.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 
 /** The facts about a shard whose leader reports the confirmed membership. */
 export interface ShardFactsWithLeader extends ShardFacts {
@@ -30,10 +30,7 @@ export function requireChangeableShard(ctx: PlanContext, shardId: ShardId): Shar
   }
   const held = ctx.holdOf(shard);
   if (held !== undefined)
-    throw new OpError(
-      "DL_ERR_REJECTED",
-      `shard ${shardId} is ${describeWaitReason(held)}; drumline shard release ends that`,
-    );
+    throw new OpError("DL_ERR_REJECTED", `shard ${shardId} is ${held.text}; drumline shard release ends that`);
   const operation = db.operations.get(shard.operationId);
   if (operation !== undefined) {
     const what = `operation ${operation.operationId} (${operation.kind}) of shard ${shardId} is open`;

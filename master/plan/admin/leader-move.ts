@@ -14,8 +14,8 @@ import type { MemberFacts } from "../facts/member-facts.js";
 import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction, PlanView, ShardWaitReasons } from "../pass/types.js";
-import { leaderTransferObstacleText } from "../pass/wait-text.js";
-import type { LeaderTransferObstacle } from "../pass/waits.js";
+import { lagText } from "../pass/wait-text.js";
+import { lazy, type Sentence } from "../pass/waits.js";
 import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
 
@@ -49,10 +49,7 @@ export function validateLeaderTransfer(view: PlanView, shardId: ShardId, hostId:
     return { replicaId, leads: true, lines: [`replica ${replicaId} on ${hostId} leads`] };
   const why = whyMemberCannotLead(ctx, facts, target);
   if (why !== undefined)
-    throw new OpError(
-      "DL_ERR_UNSAFE",
-      `replica ${replicaId} on ${hostId} cannot become the leader: ${leaderTransferObstacleText(why)}`,
-    );
+    throw new OpError("DL_ERR_UNSAFE", `replica ${replicaId} on ${hostId} cannot become the leader: ${why}`);
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
   // The replica may become ready at any moment, so warn instead of rejecting the request.
   const warning = `warning: replica ${replicaId} is ${target.unready}, and gives the leadership away until it is ready`;
@@ -64,7 +61,7 @@ export function whyMemberCannotLead(
   ctx: PlanContext,
   facts: ShardFactsWithLeader,
   target: MemberFacts,
-): LeaderTransferObstacle | undefined {
+): Sentence | undefined {
   const concern = findConcernBarringMemberAsLeader(ctx, facts, target, "admin");
   if (concern !== undefined) return describeConcern(ctx, target, concern);
   const { shard, voters } = facts;
@@ -76,22 +73,22 @@ export function whyMemberCannotLead(
     !voters.some((m) => m.live && m.trouble === undefined && isPreferred(m))
   )
     return undefined;
-  return { kind: "rule", filters: formatHostFilters(rule) };
+  return lazy`the shard has the rule leader=${formatHostFilters(rule)}`;
 }
 
 /**
- * Converts a concern (a fact that makes the member unsuitable as a leader) into the obstacle that is shown to the
+ * Converts a concern (a fact that makes the member unsuitable as a leader) into the reason that is shown to the
  * operator. It handles only the concerns that forbid an operator's transfer: those with `admin: "no"` in the table
  * `LEADER_ELIGIBILITY` (eligibility.ts).
  */
-function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeaderTransferObstacle {
+function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): Sentence {
   const { hostId, condition, match, trouble } = member;
-  if (concern === "notLive" || concern === "unconfirmed") return { kind: "notLive", condition, match };
-  if (concern === "applyTrouble" && trouble !== undefined)
-    return { kind: "trouble", evidence: applyTroubleText(trouble) };
-  if (concern === "diskFull") return { kind: "diskFull" };
-  if (concern === "hostSlow") return { kind: "slow", evidence: ctx.slow.hosts.get(hostId) ?? "" };
-  return { kind: "host", state: ctx.evacuationReason(hostId) ?? ctx.host(hostId)?.state ?? "Unknown" };
+  if (concern === "notLive" || concern === "unconfirmed")
+    return condition === "running" ? lazy`it ${lagText(match)}` : lazy`it is ${condition}`;
+  if (concern === "applyTrouble" && trouble !== undefined) return lazy`it is ${applyTroubleText(trouble)}`;
+  if (concern === "diskFull") return "the disk of the host is full";
+  if (concern === "hostSlow") return lazy`the host is slow (${ctx.slow.hosts.get(hostId) ?? ""})`;
+  return lazy`the host is ${ctx.evacuationReason(hostId) ?? ctx.host(hostId)?.state.toLowerCase() ?? "unknown"}`;
 }
 
 interface RequestedTransfers {
@@ -112,8 +109,7 @@ export function planRequestedLeaderTransfers(ctx: PlanContext): RequestedTransfe
     if (info.replicaId === replicaId) continue;
     const text = `moving the leader to replica ${replicaId} on ${target.hostId}, as requested`;
     const why = whyMemberCannotLead(ctx, facts, target);
-    if (why !== undefined)
-      notDone.push({ shardId, waits: [{ kind: "leaderRequest", replicaId, hostId: target.hostId, obstacle: why }] });
+    if (why !== undefined) notDone.push({ shardId, waits: [{ kind: "leaderRequest", text: `${text}: ${why}` }] });
     if (why !== undefined || !ctx.takeTransfer(hostId, target.hostId)) continue;
     const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
     const action = buildHousekeepingRequestAction(request, { kind: "transferLeader", replicaId });

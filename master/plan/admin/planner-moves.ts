@@ -10,6 +10,7 @@
  */
 
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
@@ -19,20 +20,15 @@ import { usesPlannerModule } from "../costs/placement-rules.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction, ShardStatus } from "../pass/types.js";
-import {
-  type BlockedPlannerModuleStep,
-  type LeaderTransferObstacle,
-  type MoveObstacle,
-  NO_WAITS,
-  type WaitReason,
-} from "../pass/waits.js";
+import { MOVE_LIMIT, REPAIRS_FIRST, TRANSFER_LIMIT } from "../pass/wait-text.js";
+import { lazy, NO_WAITS, type Sentence, type WaitReason } from "../pass/waits.js";
 import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import type { ShardFactsWithLeader } from "./changeable.js";
 import { shardFactsIfLedAndNotOnHold, whyMemberCannotLead } from "./leader-move.js";
 import { whyMoveForbidden } from "./replica-move.js";
 
-/** An action, or the reason why the action is not taken. Undefined means that there is nothing to do. */
-type Step = PlannedAction | { readonly blocked: BlockedPlannerModuleStep } | undefined;
+/** An action, or what the module wants and why that is not done. Undefined means that there is nothing to do. */
+type Step = PlannedAction | { readonly blocked: Sentence } | undefined;
 
 /**
  * Returns the next steps towards the placements that the operator's custom planner module has chosen. Adds the reason
@@ -55,7 +51,7 @@ export function* planMovesFromPlannerModule(
     for (const step of stepsOf(ctx, facts, wanted)) {
       if (step === undefined) continue;
       if ("blocked" in step) {
-        waits.push({ kind: "moduleStep", step: step.blocked });
+        waits.push({ kind: "moduleStep", text: lazy`the planner wants ${step.blocked}` });
         continue;
       }
       actions.push(step);
@@ -98,8 +94,10 @@ interface Group {
 
 function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, hostIds, why }: Group): Step {
   if (hostIds === undefined) return undefined;
-  if (hostIds.length !== members.length)
-    return { blocked: { kind: "count", role: name, wanted: hostIds.length, members: members.length } };
+  if (hostIds.length !== members.length) {
+    const wanted = pluralize(hostIds.length, name, name === "witness" ? "witnesses" : `${name}s`);
+    return { blocked: lazy`${wanted}: the shard has ${members.length}` };
+  }
   const { shardId } = facts.shard;
   const leaving = members.filter((m) => !hostIds.includes(m.hostId));
   const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
@@ -110,7 +108,7 @@ function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, ho
     for (const oldMember of leaving) {
       const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyMoveForbidden(ctx, facts, oldMember, host);
       if (obstacle !== undefined) {
-        refusal ??= { blocked: { kind: "move", hostId: host.hostId, obstacle } };
+        refusal ??= { blocked: lazy`a replica on ${host.hostId}: ${obstacle}` };
         continue;
       }
       ctx.memory.startCooldown(["replicaLeft", shardId, oldMember.hostId]);
@@ -126,30 +124,30 @@ function whyLater(
   { shard }: ShardFactsWithLeader,
   oldMember: MemberFacts,
   { hostId }: HostRecord,
-): MoveObstacle | undefined {
+): Sentence | undefined {
   const { shardId, failure } = shard;
   const { retryMaxMs } = ctx.view.config;
   if (failure !== undefined && !ctx.memory.shard(shardId).hasLasted("moduleRetryDelay", retryMaxMs, failure.count)) {
-    return { kind: "failed", reason: failure.reason };
+    return lazy`the last operation failed (${failure.reason})`;
   }
-  if (ctx.repairsOpen > 0) return { kind: "repairs" };
-  if (ctx.memory.isCooling(["replicaLeft", shardId, hostId])) return { kind: "justLeft" };
-  if (ctx.capacity.isLow(hostId, shardId)) return { kind: "lowRoom" };
-  return ctx.mayMove(oldMember.hostId, hostId) ? undefined : { kind: "moveLimit" };
+  if (ctx.repairsOpen > 0) return REPAIRS_FIRST;
+  if (ctx.memory.isCooling(["replicaLeft", shardId, hostId])) return "a replica has just left this host";
+  if (ctx.capacity.isLow(hostId, shardId)) return "its disk or heap is nearly full, or would be";
+  return ctx.mayMove(oldMember.hostId, hostId) ? undefined : MOVE_LIMIT;
 }
 
 function lead(ctx: PlanContext, facts: ShardFactsWithLeader, hostId: HostId, why: string): Step {
   const { shard, leader } = facts;
   if (leader.hostId === hostId) return undefined;
-  const blocked = (obstacle: LeaderTransferObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
+  const blocked = (obstacle: Sentence): Step => ({ blocked: lazy`the leader on ${hostId}: ${obstacle}` });
   const target = facts.voters.find((m) => m.hostId === hostId);
-  if (target === undefined) return blocked({ kind: "noVoter" });
+  if (target === undefined) return blocked("the shard has no voter there");
   if (ctx.memory.isCooling(["leaderChosen", shard.shardId]) || isLeaderChosenByProgram(ctx, leader))
-    return blocked({ kind: "chosenLately" });
-  if (ctx.memory.isCooling(["leaderLeft", shard.shardId, hostId])) return blocked({ kind: "justLeft" });
+    return blocked("the leader was chosen a short time ago");
+  if (ctx.memory.isCooling(["leaderLeft", shard.shardId, hostId])) return blocked("it has just left this host");
   const against = whyMemberCannotLead(ctx, facts, target);
   if (against !== undefined) return blocked(against);
-  if (!ctx.takeTransfer(leader.hostId, hostId)) return blocked({ kind: "transferLimit" });
+  if (!ctx.takeTransfer(leader.hostId, hostId)) return blocked(TRANSFER_LIMIT);
   ctx.memory.startCooldown(["leaderLeft", shard.shardId, leader.hostId]);
   const { replicaId } = target;
   const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;

@@ -6,7 +6,9 @@
  *
  * Invariant: a move that breaks a placement rule is refused, because the planner would revert it.
  */
+
 import { OpError } from "../../../shared/errors.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import { type HostRecord, type MasterCommand, stepTargetOf } from "../../db/index.js";
@@ -16,8 +18,8 @@ import { matchNonVoterSlots } from "../facts/non-voter-slots.js";
 import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
-import { moveObstacleText } from "../pass/wait-text.js";
-import type { MoveObstacle } from "../pass/waits.js";
+import { hostObstacleText } from "../pass/wait-text.js";
+import { lazy, type Sentence } from "../pass/waits.js";
 import { whyHostCannotTakeReplica } from "../placement/placement.js";
 import { witnessAdditionStep } from "../repair/joint.js";
 import { buildMoveCommand } from "../repair/move-command.js";
@@ -72,10 +74,7 @@ export function prepareReplicaMove(view: PlanView, moveRequest: ReplicaMoveReque
   }
   const forbidden = whyMoveForbidden(ctx, facts, oldMember, host);
   if (forbidden !== undefined)
-    throw new OpError(
-      "DL_ERR_UNSAFE",
-      `replica ${oldMember.replicaId} stays on ${from}: ${moveObstacleText(forbidden)}`,
-    );
+    throw new OpError("DL_ERR_UNSAFE", `replica ${oldMember.replicaId} stays on ${from}: ${forbidden}`);
   const { replicaId } = oldMember;
   const lines = [`replica ${replicaId} of shard ${shardId} moves from ${from} to ${to}: a copy joins, then it leaves`];
   if (facts.leader.info.replicaId === replicaId)
@@ -124,25 +123,26 @@ export function whyMoveForbidden(
   facts: ShardFacts,
   oldMember: MemberFacts,
   host: HostRecord,
-): MoveObstacle | undefined {
+): Sentence | undefined {
   const { shard, voters } = facts;
   const { spec, shardId, dataSets } = shard;
   const { role, replicaId } = oldMember;
   const addition = role === "witness" ? witnessAdditionStep(facts, oldMember) : ({ kind: "addNonVoting" } as const);
   const unsafe = checkQuorumForStep(facts, addition);
-  if (unsafe !== undefined) return { kind: "unsafe", guard: unsafe };
-  if (role === "witness" && !dataSets.has(replicaId)) return { kind: "manualWitness" };
+  if (unsafe !== undefined) return unsafe.text;
+  if (role === "witness" && !dataSets.has(replicaId)) return "it is a witness that was added by hand";
   const lost = voters.find((m) => m.lost && m !== oldMember);
-  if (lost !== undefined) return { kind: "lostVoter", replicaId: lost.replicaId, hostId: lost.hostId };
-  if (voters.length !== spec.voters) return { kind: "voterCount", voters: voters.length, wanted: spec.voters };
+  if (lost !== undefined) return lazy`replica ${lost.replicaId} on ${lost.hostId} is lost, and is replaced first`;
+  if (voters.length !== spec.voters)
+    return lazy`the shard has ${voters.length} of ${pluralize(spec.voters, "voter")}, and is repaired first`;
   const taken = hostsWithReplicaOf(ctx, facts);
-  if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
+  if (taken.has(host.hostId)) return lazy`${host.hostId} holds a replica of the shard, or data of a former one`;
   const staying = stayingMembers(facts.members, oldMember);
   const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "admin" as const };
   const unfit = whyHostCannotTakeReplica(ctx, host, request);
-  if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
+  if (unfit !== undefined) return lazy`${host.hostId} is ${hostObstacleText(unfit)}`;
   return role === "nonVoting" && !isWantedThere(ctx, facts, oldMember, host)
-    ? { kind: "noSlot", hostId: host.hostId }
+    ? lazy`no placement rule allows it on ${host.hostId}`
     : undefined;
 }
 

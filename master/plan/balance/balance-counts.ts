@@ -2,7 +2,6 @@
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, MasterStateView, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
-import type { HostCountImbalance } from "../pass/waits.js";
 
 /** The counts of two hosts may always differ by this fraction of the mean count per host. */
 export const IMBALANCE_TOLERANCE_FRACTION = 0.05;
@@ -26,9 +25,7 @@ export function balanceToleranceOf({ view }: PlanContext, mean: number): number 
  * Counts are compared only within a pool, because a reserved host is meant to have fewer shards than the others.
  */
 export function poolsOf(hosts: readonly HostRecord[]): HostRecord[][] {
-  const pools = new Map<string | undefined, HostRecord[]>();
-  for (const host of hosts) if (pools.get(host.reserved)?.push(host) === undefined) pools.set(host.reserved, [host]);
-  return [...pools.values()];
+  return [...Map.groupBy(hosts, (host) => host.reserved).values()];
 }
 
 /** The number of replicas that each host will have after the open moves. */
@@ -40,13 +37,18 @@ export function forecastReplicaCounts(
   return { counts, tolerance: balanceToleranceOf(ctx, [...counts.values()].reduce((a, b) => a + b, 0) / hosts.length) };
 }
 
+interface HostCount {
+  readonly hostId: HostId;
+  readonly count: number;
+}
+
 /**
  * Returns the hosts with the highest and the lowest count, or undefined if their counts differ by at most `tolerance`.
  */
 export function findCountImbalance(
   counts: ReadonlyMap<HostId, number>,
   tolerance: number,
-): HostCountImbalance | undefined {
+): { readonly most: HostCount; readonly fewest: HostCount } | undefined {
   const sorted = [...counts].map(([hostId, count]) => ({ hostId, count })).sort((a, b) => a.count - b.count);
   const [fewest, most] = [sorted[0], sorted.at(-1)];
   return fewest && most && most.count - fewest.count > tolerance ? { most, fewest } : undefined;

@@ -12,12 +12,14 @@
  * The balancer runs in rounds, each of which requests a batch of transfers. A round begins only when the reports show
  * the result of the previous round.
  */
+
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { findConcernBarringHostAsLeader, isPreferredLeaderHost } from "../facts/eligibility.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import type { LeaderlessHostCause, WaitReason } from "../pass/waits.js";
+import { TRANSFER_LIMIT, WINDOW_CLOSED } from "../pass/wait-text.js";
+import type { WaitReason } from "../pass/waits.js";
 import { findCountImbalance, poolsOf } from "./balance-counts.js";
 import { isCpuUneven } from "./cpu-loads.js";
 import { evenOutLeaderCounts } from "./even-leaders.js";
@@ -32,6 +34,9 @@ import { LeaderRound } from "./leader-round.js";
 const PAUSE = { active: { ms: 200, msPerShard: 0.01 }, idle: { ms: 1_000, msPerShard: 0.05 } };
 /** The plan explains at most this many uneven groups of shards, and at most this many hosts that get no leaders. */
 const EXPLAINED_MAX = 4;
+const STOP_TEXTS = { window: WINDOW_CLOSED, hostsFailing: "many hosts keep failing" };
+const NO_BETTER_LEADERS =
+  "every transfer that would help lacks a voter on its target, breaks a placement rule, or makes other leaders less even";
 
 /**
  * The result of a round of leader balancing. `stuck` is a hot (CPU-intensive) shard that should be led on a less busy
@@ -91,7 +96,7 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
   return { actions, stuck };
 }
 
-function whyStopped({ view }: PlanContext): "window" | "hostsFailing" | undefined {
+function whyStopped({ view }: PlanContext): keyof typeof STOP_TEXTS | undefined {
   if (view.wallClockMs >= view.balanceUntilMs) return "window";
   return view.detector.failingAlike === undefined ? undefined : "hostsFailing";
 }
@@ -134,8 +139,13 @@ function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>)
       const uneven = pools
         .map((pool) => findCountImbalance(new Map([...counts].filter(([hostId]) => pool.has(hostId))), tolerance))
         .find((imbalance) => imbalance !== undefined);
-      const causes = stop === undefined ? [...obstacles, ...(round.isCutShort ? ["limit" as const] : [])] : [stop];
-      return uneven === undefined ? [] : [{ kind: "unevenLeaders", shards: name, ...uneven, obstacles: causes }];
+      if (uneven === undefined) return [];
+      const { most, fewest } = uneven;
+      const extremes = `${most.hostId} leads ${most.count}, ${fewest.hostId} leads ${fewest.count}`;
+      const causes =
+        stop === undefined ? [...obstacles, ...(round.isCutShort ? [TRANSFER_LIMIT] : [])] : [STOP_TEXTS[stop]];
+      const text = `the leaders of ${name} are uneven (${extremes}): ${causes.join("; ") || NO_BETTER_LEADERS}`;
+      return [{ kind: "unevenLeaders", text }];
     })
     .slice(0, EXPLAINED_MAX);
 }
@@ -145,18 +155,27 @@ function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>)
  * are not allowed to get more leaders.
  */
 function explainHosts({ ctx, total, receivers }: LeaderRound): WaitReason[] {
-  const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
+  const causeOf = (hostId: HostId): string | undefined => {
     const concern = findConcernBarringHostAsLeader(ctx, hostId, "balance");
-    if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";
-    if (concern === "hostCrashed" || concern === "hostNew" || concern === "diskFull") return concern;
+    if (concern === undefined)
+      return receivers.has(hostId)
+        ? undefined
+        : "it has refused leaders, or lost them again; a restart of the host ends the wait";
+    if (concern === "hostCrashed") return "it has recently crashed";
+    if (concern === "hostNew") return "it has only just started";
+    if (concern === "diskFull") return "its disk is full";
     // No explanation is needed if the operator has taken the host out of use, or if the cause is reported elsewhere.
-    return concern === "hostEvacuated" || concern === "hostSlow" || !ctx.current.has(hostId) ? undefined : "unhealthy";
+    return concern === "hostEvacuated" || concern === "hostSlow" || !ctx.current.has(hostId)
+      ? undefined
+      : "it is not in use, or has recently been unreachable or unhealthy";
   };
   return ctx.hosts
     .filter(({ hostId }) => ctx.replicaCount(hostId) > 0 && total.count(hostId) < total.mean - total.tolerance)
     .flatMap(({ hostId }): WaitReason[] => {
       const cause = causeOf(hostId);
-      return cause === undefined ? [] : [{ kind: "noLeadersForHost", hostId, cause }];
+      return cause === undefined
+        ? []
+        : [{ kind: "noLeadersForHost", text: `host ${hostId} gets no leaders for now: ${cause}` }];
     })
     .slice(0, EXPLAINED_MAX);
 }

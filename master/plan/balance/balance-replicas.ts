@@ -18,7 +18,8 @@ import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { shardRepairWeight } from "../pass/transfer-weight.js";
 import type { PlannedAction, ShardStatus } from "../pass/types.js";
-import type { ReplicaBalancePauseReason, WaitReason } from "../pass/waits.js";
+import { REPAIRS_FIRST, WINDOW_CLOSED } from "../pass/wait-text.js";
+import { lazy, type WaitReason } from "../pass/waits.js";
 import { type LayoutMove, LayoutSearches } from "../placement/layout-search.js";
 import { placeReplica, whyHostCannotTakeReplica } from "../placement/placement.js";
 import { findCountImbalance, forecastReplicaCounts, poolsOf } from "./balance-counts.js";
@@ -64,7 +65,7 @@ export function* balanceReplicas(
       forecasts.some(({ counts, tolerance }) => findCountImbalance(counts, tolerance)) ||
       (view.crowded?.size ?? 0) > 0
     )
-      memory.replicaWaits = [{ kind: "balancing", obstacle }];
+      memory.replicaWaits = [{ kind: "balancing", text: obstacle }];
     return [];
   }
   const actions = stuck === undefined ? [] : moveFollowerOfHotShard(ctx, hosts, stuck);
@@ -92,42 +93,49 @@ export function* balanceReplicas(
  * stops waiting for the host once it counts as down. Repair then replaces the host's replicas wherever that is
  * possible, and further waiting would not help the replicas that cannot be replaced.
  */
-function whyNotCalm(ctx: PlanContext, isBusy: boolean): ReplicaBalancePauseReason | undefined {
-  if (isBusy) return { kind: "repairs" };
-  if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return { kind: "window" };
-  if (ctx.view.detector.mode !== "normal") return { kind: "hostsMissing" };
-  if (ctx.view.detector.failingAlike !== undefined) return { kind: "hostsFailing" };
+function whyNotCalm(ctx: PlanContext, isBusy: boolean): string | undefined {
+  if (isBusy) return `balancing waits: ${REPAIRS_FIRST}`;
+  if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return WINDOW_CLOSED;
+  if (ctx.view.detector.mode !== "normal") return "balancing waits: hosts are missing";
+  if (ctx.view.detector.failingAlike !== undefined) return "balancing waits: many hosts keep failing";
   for (const host of ctx.view.db.hosts.values()) {
     if (host.removed || (ctx.view.db.placedCounts.get(host.hostId) ?? 0) === 0) continue;
     const { state = "Unknown", longSilent = false } = ctx.host(host.hostId) ?? {};
     const isGivenUp = (state === "Down" || longSilent) && !ctx.restraints.some(({ kind }) => kind === "zoneDown");
     if (!HOST_STATE_TRAITS[state].allowsBalancing && !isGivenUp)
-      return { kind: "hostAway", hostId: host.hostId, state };
+      return `balancing waits: host ${host.hostId} is ${state}`;
   }
   const { calmMs } = ctx.view.config;
   const leftMs = ctx.memory.cluster.run("calm") + calmMs - ctx.nowMs;
-  return leftMs <= 0 ? undefined : { kind: "notCalm", calmMs, leftMs };
+  if (leftMs <= 0) return undefined;
+  return `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s, which takes ${Math.ceil(leftMs / 1_000)} s more`;
 }
 
 /** Only balancing moves a healthy voter that violates a rule, so only balancing can say what the shard waits for. */
 function* explainViolatedRules(
   ctx: PlanContext,
   statuses: Map<ShardId, ShardStatus>,
-  pause: ReplicaBalancePauseReason | undefined,
+  pause: string | undefined,
 ): SteppedComputation<void> {
   let recent: ReadonlyMap<ShardId, ShardMoveHistory> | undefined;
   for (const [shardId, status] of statuses) {
-    if (!status.waits.some((wait) => wait.kind === "finding" && wait.about === "rule")) continue;
+    if (!status.waits.some((wait) => wait.kind === "ruleViolated")) continue;
     yield;
     const shard = ctx.view.db.shards.get(shardId);
     if (shard === undefined || status.health !== "healthy" || ctx.isChanging(shardId)) continue;
     recent ??= collectRecentMovesByShard(ctx);
     const exclusion = ctx.heldBack(shard);
-    const own = { kind: recent.get(shardId)?.isCooling === true ? "movedRecently" : "noBetterHost" } as const;
+    const own =
+      recent.get(shardId)?.isCooling === true
+        ? "balancing waits: the shard was moved a short time ago"
+        : "balancing waits for a host that fits the rules better, and has the capacity for a move";
     const wait: WaitReason =
-      exclusion === undefined || exclusion.kind === "balanceRule"
-        ? { kind: "balancing", obstacle: exclusion ?? pause ?? own }
-        : exclusion;
+      exclusion?.kind === "balanceRule"
+        ? {
+            kind: "balancing",
+            text: lazy`balancing does not move the shard, because it has the rule balance=${exclusion.balance}`,
+          }
+        : (exclusion ?? { kind: "balancing", text: pause ?? own });
     if (!status.waits.some(({ kind }) => kind === wait.kind))
       statuses.set(shardId, { ...status, waits: [...status.waits, wait] });
   }

@@ -158,7 +158,7 @@ class ChainSearch {
     if (keepsBelow <= (reached.get(to) ?? 0)) return undefined;
     const led = round.chooseShard(tally, hostId, to, (candidate) => {
       const undoesRelief = round.cpu.wouldUndoRelief(candidate, to);
-      if (undoesRelief) round.noteObstacle(candidate, "hot");
+      if (undoesRelief) round.noteObstacle(candidate, "hot shards would make a host too busy");
       return !undoesRelief && chain.every((link) => link.led !== candidate);
     });
     if (led === undefined) return undefined;

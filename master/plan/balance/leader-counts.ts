@@ -2,7 +2,6 @@
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import type { LeaderBalanceObstacle } from "../pass/waits.js";
 import { IMBALANCE_TOLERANCE_FRACTION } from "./balance-counts.js";
 
 /** A shard with its current leader, and the hosts to which leader balancing could move the leadership. */
@@ -25,7 +24,7 @@ export class LeaderCounts {
   /** The number of leaders on each host. It has an entry for every host that leads one of the shards, or could. */
   readonly counts = new Map<HostId, number>();
   /** Why transfers of these shards had to be skipped. */
-  readonly obstacles = new Set<LeaderBalanceObstacle>();
+  readonly obstacles = new Set<string>();
   readonly #shardsByHost = new Map<HostId, ShardLeadership[]>();
   readonly #routes = new Map<HostId, Map<HostId, Set<ShardLeadership>>>();
   #size = 0;

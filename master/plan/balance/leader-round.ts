@@ -14,7 +14,6 @@ import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import type { BalancingLeaderTransfer } from "../pass/memory.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import type { LeaderBalanceObstacle } from "../pass/waits.js";
 import { buildHousekeepingRequestAction } from "../repair/housekeeping.js";
 import { isLeaderStalled } from "../repair/stalled.js";
 import { createBalanceGroupNamer } from "./balance-counts.js";
@@ -26,6 +25,9 @@ import {
 } from "./chosen-leaders.js";
 import { CpuLoads } from "./cpu-loads.js";
 import { LeaderCounts, type ShardLeadership } from "./leader-counts.js";
+
+const CHOSEN = "an operator or a program has recently chosen leaders";
+const CHANGING = "shards are changing their members or sending snapshots";
 
 /**
  * A log is slow if one write takes at least this long, which is half of the default election timeout. An election needs
@@ -107,29 +109,30 @@ export class LeaderRound {
     return obstacle === undefined;
   }
 
-  noteObstacle({ group }: ShardLeadership, obstacle: LeaderBalanceObstacle): void {
+  noteObstacle({ group }: ShardLeadership, obstacle: string): void {
     for (const tally of [group, this.total]) tally.obstacles.add(obstacle);
   }
 
-  #findObstacle(led: ShardLeadership, to: HostId): LeaderBalanceObstacle | undefined {
+  #findObstacle(led: ShardLeadership, to: HostId): string | undefined {
     const { ctx } = this;
     const { shard, leader } = led;
-    if (ctx.holdOf(shard) !== undefined) return "held";
-    if (isLeaderChosen(ctx, leader)) return "chosen";
+    if (ctx.holdOf(shard) !== undefined) return "shards are held";
+    if (isLeaderChosen(ctx, leader)) return CHOSEN;
     const choice = isPreferredLeaderHost(ctx, shard.spec, leader.hostId) ? this.#findChoiceObstacle(leader) : undefined;
     if (choice !== undefined) return choice;
-    if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs])) return "failed";
-    if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return "changing";
+    if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs]))
+      return "transfers have recently failed";
+    if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return CHANGING;
     // A member that was away may be catching up from a snapshot, although the shard has no open operation. A new leader
     // would have to send that snapshot again, or might lack the entries after it, so keep the current leader.
-    if (leader.info.progress.some(({ copy, afterCopy }) => copy !== undefined || afterCopy)) return "changing";
+    if (leader.info.progress.some(({ copy, afterCopy }) => copy !== undefined || afterCopy)) return CHANGING;
     const facts = this.#facts.get(led) ?? deriveShardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);
-    if (facts.leader === undefined || isLeaderStalled(facts)) return "changing";
-    if (hasOverloadedLogs(ctx, facts)) return "logOverloaded";
+    if (facts.leader === undefined || isLeaderStalled(facts)) return CHANGING;
+    if (hasOverloadedLogs(ctx, facts)) return "overloaded hosts write their logs too slowly for an election";
     const member = facts.voters.find(({ hostId }) => hostId === to);
     return member === undefined || findConcernBarringMemberAsLeader(ctx, facts, member, "balance") !== undefined
-      ? "notReady"
+      ? "followers are behind or unhealthy"
       : undefined;
   }
 
@@ -137,14 +140,14 @@ export class LeaderRound {
    * A program that gathers leaders on a host transfers only those that are not there yet. So the host must also keep its
    * usual share of other leaders, or balancing would move these away to make up for the chosen ones.
    */
-  #findChoiceObstacle(leader: LeaderClaim): LeaderBalanceObstacle | undefined {
+  #findChoiceObstacle(leader: LeaderClaim): string | undefined {
     const { ctx, total } = this;
-    if (mayChoiceBeUnreported(ctx, leader)) return "changing";
+    if (mayChoiceBeUnreported(ctx, leader)) return CHANGING;
     const counts = this.#chosen.get(leader.hostId) ?? countChosenLeaders(ctx, leader.hostId);
     this.#chosen.set(leader.hostId, counts);
     const extra = counts.chosen + counts.unknown;
     if (extra === 0 || total.count(leader.hostId) - extra > Math.ceil(total.mean)) return undefined;
-    return counts.chosen > 0 ? "chosen" : "changing";
+    return counts.chosen > 0 ? CHOSEN : CHANGING;
   }
 
   /**

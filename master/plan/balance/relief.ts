@@ -10,13 +10,14 @@
  * - A move never worsens the shard's spread over failure domains.
  * - A shard moves only if all of its members are live, because its quorum would otherwise depend on the new member.
  */
+
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { currentAndPlannedHostsOf, type HostRecord, stepTargetOf } from "../../db/index.js";
 import { HOST_RESOURCES, type HostResource } from "../costs/resources.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import type { FullHostReliefObstacle } from "../pass/waits.js";
+import { describeWaitReason, MOVE_LIMIT, REPAIRS_FIRST } from "../pass/wait-text.js";
 import {
   collectRecentMovesByShard,
   hostsInService,
@@ -30,12 +31,13 @@ import {
 const TARGETS_MAX = 64;
 /** Number of different obstacles that are kept for a host. */
 const OBSTACLES_MAX = 3;
+const NO_PLACE = "no other host can take them without running out of capacity or worsening their spread";
 
 /** The replica moves that free space on nearly full hosts. */
 export interface FullHostReliefPlan {
   readonly actions: PlannedAction[];
   /** The nearly full hosts whose relief is blocked, each with the reasons why no replica can move away. */
-  readonly unrelieved: Map<HostId, readonly FullHostReliefObstacle[]>;
+  readonly unrelieved: Map<HostId, string>;
 }
 
 /**
@@ -52,7 +54,7 @@ export function* planMovesOffFullHosts(
       if (!ctx.capacity.isAbove(hostId, resource, "relief")) continue;
       if (ctx.steadyDataSet(hostId) === undefined || isPassing(ctx, hostId, resource)) continue;
       const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
-      if (why.length > 0) relief.unrelieved.set(hostId, why);
+      if (why.length > 0) relief.unrelieved.set(hostId, why.join("; "));
     }
   }
   return relief;
@@ -69,14 +71,10 @@ function isPassing(ctx: PlanContext, hostId: HostId, resource: HostResource): bo
   return !ctx.memory.host(hostId).hasLasted(`${resource.name}Short`, ctx.view.config.timing.suspectMs);
 }
 
-function whyNotNow(
-  { mayPlan, restraints, view }: PlanContext,
-  areRepairsQueued: boolean,
-): FullHostReliefObstacle[] | undefined {
-  if (!mayPlan || view.detector.mode !== "normal")
-    return restraints.map((restraint) => ({ kind: "restrained", restraint }));
-  if (view.wallClockMs >= view.balanceUntilMs) return [{ kind: "window" }];
-  return areRepairsQueued ? [{ kind: "repairs" }] : undefined;
+function whyNotNow({ mayPlan, restraints, view }: PlanContext, areRepairsQueued: boolean): string[] | undefined {
+  if (!mayPlan || view.detector.mode !== "normal") return restraints.map(describeWaitReason);
+  if (view.wallClockMs >= view.balanceUntilMs) return ["moves wait for the setting balanceWindow"];
+  return areRepairsQueued ? [REPAIRS_FIRST] : undefined;
 }
 
 /** Moves replicas away from the host, the largest first. If no replica is leaving, returns the obstacles. */
@@ -85,10 +83,10 @@ function* unload(
   from: HostId,
   resource: HostResource,
   actions: PlannedAction[],
-): SteppedComputation<FullHostReliefObstacle[]> {
+): SteppedComputation<string[]> {
   const { capacity } = ctx;
   const targets = hostsInService(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
-  if (targets.length === 0) return [{ kind: "noPlace" }];
+  if (targets.length === 0) return [NO_PLACE];
   targets.sort((a, b) => capacity.freeBytes(b.hostId, resource) - capacity.freeBytes(a.hostId, resource) || 0);
   const unloading = {
     ctx,
@@ -105,19 +103,19 @@ function* unload(
     }))
     .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
   let freedBytes = held.reduce((sum, one) => sum + (one.leaves ? one.bytes : 0), 0);
-  const obstacles = new Map<string, FullHostReliefObstacle>();
+  const obstacles = new Set<string>();
   for (const { shardId, bytes } of held.filter((one) => one.bytes > 0 && !one.leaves)) {
     yield;
     if (!capacity.isAbove(from, resource, "relief", freedBytes)) break;
     const move = moveAway(unloading, shardId);
     // Keep each obstacle only once, because many shards have the same obstacle.
-    if ("obstacle" in move) obstacles.set(JSON.stringify(move.obstacle), move.obstacle);
+    if (typeof move === "string") obstacles.add(move);
     else {
       actions.push(move);
       freedBytes += bytes;
     }
   }
-  return freedBytes > 0 ? [] : [...obstacles.values()].slice(0, OBSTACLES_MAX);
+  return freedBytes > 0 ? [] : [...obstacles].slice(0, OBSTACLES_MAX);
 }
 
 /**
@@ -141,23 +139,21 @@ interface Unloading {
 }
 
 /** Starts the move of the shard's replica to one of the targets, or returns the obstacle. */
-function moveAway(
-  { ctx, from, resource, targets, recent }: Unloading,
-  shardId: ShardId,
-): PlannedAction | { readonly obstacle: FullHostReliefObstacle } {
+function moveAway({ ctx, from, resource, targets, recent }: Unloading, shardId: ShardId): PlannedAction | string {
   const shard = ctx.view.db.shards.get(shardId);
-  if (shard === undefined) return { obstacle: { kind: "unknownShard" } };
+  if (shard === undefined) return "a shard is not known to the masters";
   const by = ctx.heldBack(shard);
-  if (by !== undefined) return { obstacle: { kind: "heldBack", by } };
-  if (recent.get(shardId)?.isCooling === true) return { obstacle: { kind: "movedLately" } };
+  if (by !== undefined)
+    return `a shard stays, because ${by.kind === "balanceRule" ? `its rule is balance=${by.balance}` : `it is ${by.text}`}`;
+  if (recent.get(shardId)?.isCooling === true) return "a shard was moved a short time ago";
   const facts = shardFactsIfMovable(ctx, shard);
   const oldMember = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
-  if (facts === undefined || oldMember === undefined) return { obstacle: { kind: "notSettled" } };
+  if (facts === undefined || oldMember === undefined) return "a shard is under-replicated, or has only a witness there";
   const allowed = targets.filter(({ hostId }) => !ctx.isReservedAgainst(hostId, shard.spec)).slice(0, TARGETS_MAX);
-  if (allowed.length === 0) return { obstacle: { kind: "noPlace" } };
+  if (allowed.length === 0) return NO_PLACE;
   const free = allowed.filter(({ hostId }) => ctx.mayMove(from, hostId));
-  if (free.length === 0) return { obstacle: { kind: "moveLimit" } };
+  if (free.length === 0) return MOVE_LIMIT;
   const host = free.find((to) => mayMoveMemberTo(ctx, facts, oldMember, to));
-  if (host === undefined) return { obstacle: { kind: "noPlace" } };
+  if (host === undefined) return NO_PLACE;
   return planReplicaMove(ctx, facts, { oldMember, host, why: `its ${resource.name} is nearly full` });
 }

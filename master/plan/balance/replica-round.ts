@@ -16,9 +16,19 @@ import type { MemberFacts } from "../facts/member-facts.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import type { ReplicaBalanceObstacle, WaitReason } from "../pass/waits.js";
+import type { WaitReason } from "../pass/waits.js";
 import { createBalanceGroupNamer, findCountImbalance, forecastReplicaCounts } from "./balance-counts.js";
 import { mayMoveForBalance, planReplicaMove, type ShardMoveHistory, shardFactsIfMovable } from "./moves.js";
+
+/** Why balancing does not move a replica between two hosts. */
+const OBSTACLES = {
+  placement: "shards are on both hosts already, or their zones, machines, apps or rules keep them from the second",
+  capacity: "the second host lacks capacity",
+  heldBack: "shards are held, or have a rule balance=off or balance=planner",
+  movedRecently: "shards were moved a short time ago, or away from the second host",
+  changing: "shards are under-replicated or changing their members",
+  moveLimit: "other shards are about to move",
+};
 
 /**
  * The search for one move tries the `TARGETS_MAX` emptiest hosts of each class (same labels, same zone, all others),
@@ -111,7 +121,10 @@ export class ReplicaRound {
     if (uneven === undefined || from === undefined || to === undefined) return [];
     const outcomes = this.#sampleOf(from).map((shardId) => this.#check(shardId, from, to));
     const obstacles = new Set(outcomes.map((outcome) => (typeof outcome === "string" ? outcome : "moveLimit")));
-    return [{ kind: "unevenReplicas", ...uneven, obstacles: [...obstacles].sort() }];
+    const causes = [...obstacles].sort().map((obstacle) => OBSTACLES[obstacle]);
+    const extremes = `${from.hostId} has ${uneven.most.count}, ${to.hostId} has ${uneven.fewest.count}`;
+    const text = `the replicas are uneven (${extremes}): ${causes.join("; ") || OBSTACLES.changing}`;
+    return [{ kind: "unevenReplicas", text }];
   }
 
   #count({ hostId }: HostRecord): number {
@@ -200,7 +213,7 @@ export class ReplicaRound {
     return undefined;
   }
 
-  #check(shardId: ShardId, from: HostRecord, to: HostRecord): Candidate | ReplicaBalanceObstacle {
+  #check(shardId: ShardId, from: HostRecord, to: HostRecord): Candidate | keyof typeof OBSTACLES {
     const ctx = this.#ctx;
     const shard = ctx.view.db.shards.get(shardId);
     if (shard === undefined || findSplitThatRetiredShard(ctx.view.db, shardId) !== undefined) return "placement";

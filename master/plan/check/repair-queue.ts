@@ -110,7 +110,7 @@ function openWanted(
   if (ctx.repairsWeight >= max) {
     backlog.inAll += 1;
     setStatus({
-      waits: [createNonBlockingNote("wanted", reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }],
+      waits: [createNonBlockingNote(reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }],
     });
     checks.noteWaiting(pass, { sinceMs, busyHosts: undefined });
     return undefined;
@@ -121,7 +121,7 @@ function openWanted(
     if (busyHosts.length > 0) backlog.perHost += 1;
     setStatus({
       health: built.temporary ? status.health : "unplaceable",
-      waits: [createNonBlockingNote("wanted", reason), ...built.waits],
+      waits: [createNonBlockingNote(reason), ...built.waits],
       ...(!built.temporary && { lacks: built.lacks ?? [] }),
     });
     if (built.instead === undefined) checks.noteWaiting(pass, { sinceMs, busyHosts });

@@ -24,7 +24,8 @@ import { deriveShardFacts, type ShardFacts } from "../facts/shard-facts.js";
 import { hasKnownOrPresumedLeader, type ShardAssessment } from "../facts/verdict.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "../pass/types.js";
-import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../pass/waits.js";
+import { NO_CONFIRMED_LEADER } from "../pass/wait-text.js";
+import { createNonBlockingNote, lazy, NO_WAITS, type WaitReason } from "../pass/waits.js";
 import { planTransferFromCutOffLeader } from "../repair/cut-off-leaders.js";
 import {
   type HousekeepingResult,
@@ -71,7 +72,7 @@ interface Step extends OperationPassResult {
 }
 
 const IDLE: Step = { ...IDLE_OPERATION_RESULT, wantedOperation: undefined };
-const CONFIRM_FIRST = idle({ kind: "recordingMembers" });
+const CONFIRM_FIRST = idle({ kind: "recordingMembers", text: "the masters are recording a change of the members" });
 
 function idle(wait: WaitReason): Step {
   return { ...IDLE, waiting: [wait] };
@@ -119,12 +120,12 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = describeApplyTroubles(facts);
-  const waits = stalls.map((line) => createNonBlockingNote("trouble", line));
+  const waits = stalls.map((line) => createNonBlockingNote(line));
   waits.push(...explainReplacementGracePeriod(ctx, facts), ...step.waiting);
   for (const { waiting } of rest) waits.push(...waiting);
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : describeNewMemberLag(ctx, facts)];
-  if (refusal !== "") waits.push(createNonBlockingNote("refusal", `it refuses writes: ${refusal}`));
-  if (lag !== "") waits.push(createNonBlockingNote("lag", lag));
+  if (refusal !== "") waits.push(createNonBlockingNote(`it refuses writes: ${refusal}`));
+  if (lag !== "") waits.push(createNonBlockingNote(lag));
   waits.push(...describeJointPair(facts), ...notLive(facts), ...findViolatedRules(ctx, facts));
   waits.push(...findFailingLeaderWork(facts));
   if (facts !== undefined) recordBrokenLinks(ctx, facts);
@@ -239,10 +240,12 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   }
   if (operation?.kind === "create")
     return { wantedOperation: undefined, ...continueShardCreation(ctx, shard, operation) };
-  if (facts === undefined && isShardOfUnfinishedRestore(shard)) return idle({ kind: "awaitsRestore" });
-  if (facts === undefined) return idle({ kind: "noLeader", at: "creation" });
-  if (facts.inconsistent !== "") return idle({ kind: "inconsistent", evidence: facts.inconsistent });
-  if (isLeaderStalled(facts)) return idle({ kind: "leaderStill" });
+  if (facts === undefined && isShardOfUnfinishedRestore(shard))
+    return idle({ kind: "awaitsRestore", text: "its data comes from drumline restore: if that has ended, repeat it" });
+  if (facts === undefined) return idle({ kind: "noLeader", text: "no leader has reported its membership yet" });
+  if (facts.inconsistent !== "") return idle({ kind: "inconsistent", text: facts.inconsistent });
+  if (isLeaderStalled(facts))
+    return idle({ kind: "leaderStill", text: "nothing is changed while the leader applies no entries" });
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
   if (facts.leader === undefined) return idle(leaderWait(facts.verdict));
   const decision = decideRepair(ctx, facts);
@@ -250,9 +253,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
     const clearing = decideLeftoverRemoval(ctx, facts);
     if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
     const wanted =
-      "wantedOperation" in decision
-        ? [createNonBlockingNote("wanted", decision.wantedOperation.reason)]
-        : decision.waiting;
+      "wantedOperation" in decision ? [createNonBlockingNote(decision.wantedOperation.reason)] : decision.waiting;
     return { ...IDLE, waiting: [...wanted, hold] };
   }
   if ("wantedOperation" in decision) return { ...IDLE, wantedOperation: decision.wantedOperation };
@@ -295,9 +296,13 @@ function isVacatingHost(ctx: PlanContext, { members, operation }: ShardFacts): b
 }
 
 function leaderWait({ quorum, awaitedHostId }: ShardAssessment): WaitReason {
-  if (quorum === "lost") return { kind: "quorumLost" };
-  if (awaitedHostId === undefined) return { kind: "noLeader", at: "membership" };
-  return { kind: "leaderReport", hostId: awaitedHostId };
+  if (quorum === "lost") {
+    const text =
+      "fewer live or restartable voters than a quorum; unless their hosts return, only an operator may recover it";
+    return { kind: "quorumLost", text };
+  }
+  if (awaitedHostId === undefined) return { kind: "noLeader", text: NO_CONFIRMED_LEADER };
+  return { kind: "leaderReport", text: lazy`waiting for a report from its leader on ${awaitedHostId}` };
 }
 
 /**
@@ -370,11 +375,11 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
       else texts.push(`voters ${other} and ${replicaId} are both on ${where}`);
     }
   }
-  const notes = texts.map((text) => createNonBlockingNote("rule", `rule violated: ${text}`));
+  const notes = texts.map((text): WaitReason => ({ kind: "ruleViolated", text: `rule violated: ${text}` }));
   const leads = ctx.view.db.hosts.get(facts.leader?.hostId ?? "");
   if (leader !== undefined && leads !== undefined && !matchesHostFilters(leads, leader)) {
     const text = `leader ${facts.leader?.info.replicaId} is on a host without ${formatHostFilters(leader)}`;
-    notes.push(createNonBlockingNote("leaderRule", `rule violated: ${text}`));
+    notes.push(createNonBlockingNote(`rule violated: ${text}`));
   }
   return notes;
 }
@@ -406,5 +411,5 @@ function findFailingLeaderWork(facts: ShardFacts | undefined): WaitReason[] {
   const { hostId, info } = facts?.leader ?? {};
   if (info?.leaderRunFailures === undefined) return [];
   const times = info.leaderRunFailures === 1 ? "once" : `${info.leaderRunFailures} times in a row`;
-  return [createNonBlockingNote("leaderWork", `whileLeader has thrown ${times}: see the log of host ${hostId}`)];
+  return [{ kind: "leaderWorkFails", text: `whileLeader has thrown ${times}: see the log of host ${hostId}` }];
 }

@@ -35,7 +35,8 @@ import {
 } from "../costs/split-pause.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
-import type { KeyspaceGrowthWait, SplitObstacle } from "../pass/waits.js";
+import { describeWaitReason, REPAIRS_FIRST, WINDOW_CLOSED } from "../pass/wait-text.js";
+import { lazy, type Sentence, type TextWait } from "../pass/waits.js";
 import { findBrokenPlacementRule } from "../placement/placement.js";
 
 /**
@@ -58,7 +59,7 @@ export type AutoSplitDecision =
   /** `toward` is the number of shards that the keyspace is growing to. If `toward` is absent, the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
   /** A split is due, but has to wait. */
-  | KeyspaceGrowthWait;
+  | TextWait;
 
 interface Part {
   readonly shardId: ShardId;
@@ -66,6 +67,12 @@ interface Part {
   /** The shard's load; undefined while no leader reports it. */
   readonly load: ShardLoad | undefined;
   readonly weight: number;
+}
+
+/** Why a shard is not split. Only the obstacles that other rules ask for have a kind. */
+interface SplitObstacle {
+  readonly kind?: "fewObjects" | "oversized";
+  readonly text: Sentence;
 }
 
 interface Wish {
@@ -93,12 +100,18 @@ export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): Aut
   const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
   if (wish === undefined) return undefined;
   const isAtShardLimit = parts.length >= SHARDS_MAX;
-  const obstacle: SplitObstacle | undefined = isAtShardLimit
-    ? { kind: "shardsMax", max: SHARDS_MAX }
-    : (wish.obstacle ?? whyNotNow(ctx));
+  const obstacle = isAtShardLimit
+    ? `a keyspace has at most ${SHARDS_MAX} shards`
+    : (wish.obstacle?.text ?? whyNotNow(ctx));
   const { part, toward, reason } = wish;
-  if (obstacle === undefined) return { shardId: part.shardId, ...(toward !== undefined && { toward }), reason };
-  return { kind: "growth", keyspace: keyspace.name, reason, obstacle };
+  return obstacle === undefined
+    ? { shardId: part.shardId, ...(toward !== undefined && { toward }), reason }
+    : createGrowthWait(keyspace, reason, obstacle);
+}
+
+/** Returns the wait of a keyspace that needs a split for `reason`. */
+export function createGrowthWait({ name }: KeyspaceRecord, reason: string, obstacle: Sentence): TextWait {
+  return { kind: "growth", text: `keyspace ${name} is not split although ${reason}: ${obstacle}` };
 }
 
 /**
@@ -182,8 +195,13 @@ function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | 
   const usual = others[(others.length - 1) >> 1];
   if (usual === undefined || densityOf(usual) * part.slots >= AUTO_SPLIT_BYTES / 2) return undefined;
   const unknown = others.find(({ load }) => load === undefined);
-  if (unknown !== undefined) return { kind: "sizeUnknown", shardId: unknown.shardId };
-  return { kind: "fewObjects" };
+  if (unknown !== undefined) return sizeUnknown(unknown);
+  const text = "the other shards are far smaller, so it holds a few large objects, which a split does not divide";
+  return { kind: "fewObjects", text };
+}
+
+function sizeUnknown({ shardId }: Part): SplitObstacle {
+  return { text: lazy`the size of shard ${shardId} is not known yet` };
 }
 
 /** If there are more hosts than shards, returns the shards with the most slots as candidates for a split. */
@@ -195,8 +213,9 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
     const host = ctx.host(hostId);
     return host?.state === "Up" && ctx.nowMs - host.sinceMs >= calmMs;
   });
-  const early = lasting.length > parts.length ? undefined : ({ kind: "newHost", calmMs } as const);
-  const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : ({ kind: "window" } as const);
+  const early =
+    lasting.length > parts.length ? undefined : { text: `a host counts when it has been up for ${calmMs / 1_000} s` };
+  const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : { text: WINDOW_CLOSED };
   const reason = `there are ${hosts.length} hosts for ${pluralize(parts.length, "shard")}`;
   // Ranges that are as equal as possible can still differ by one slot. So a range that is one slot narrower counts as
   // the widest too.
@@ -224,26 +243,33 @@ function hostsFor(ctx: PlanContext, spec: ShardSpec): HostRecord[] {
 
 function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): SplitObstacle | undefined {
   const { shardId, slots, load } = part;
-  if (slots < 2) return { kind: "oneSlot", shardId };
+  if (slots < 2) return { text: lazy`shard ${shardId} has only one slot` };
   const shard = ctx.view.db.shards.get(shardId);
   const hold = shard && ctx.holdOf(shard);
-  if (hold !== undefined) return { kind: "held", shardId, hold };
-  return load === undefined ? { kind: "sizeUnknown", shardId } : whyTooLong(keyspace, part);
+  if (hold !== undefined) return { text: lazy`shard ${shardId} is ${hold.text}` };
+  return load === undefined ? sizeUnknown(part) : whyTooLong(keyspace, part);
 }
 
 function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): SplitObstacle | undefined {
   const pauseMs = estimateSplitPauseMs(load, storageOfApp(spec.app));
-  return pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
+  if (pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX) return undefined;
+  // There is no request that an operator could repeat with `--allow-pause`, so the text names the whole command.
+  const command = lazy`drumline shard split ${shardId} --allow-pause`;
+  const text = lazy`shard ${shardId} would pause for about ${Math.ceil(pauseMs / 1_000)} s; to accept that, run ${command}`;
+  return { kind: "oversized", text };
 }
 
-function whyNotNow(ctx: PlanContext): SplitObstacle | undefined {
+function whyNotNow(ctx: PlanContext): string | undefined {
   const { db, detector } = ctx.view;
-  if (db.scheduler.paused) return { kind: "paused" };
-  if (!ctx.mayPlan || detector.mode !== "normal") return { kind: "mode", restraint: ctx.restraints[0] };
+  if (db.scheduler.paused) return "the scheduler is paused";
+  if (!ctx.mayPlan || detector.mode !== "normal") {
+    const [restraint] = ctx.restraints;
+    return restraint === undefined ? "hosts are missing" : describeWaitReason(restraint);
+  }
   for (const { hostId, removed } of ctx.hosts) {
     const state = ctx.host(hostId)?.state ?? "Unknown";
     if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !HOST_STATE_TRAITS[state].allowsBalancing)
-      return { kind: "hostAway", hostId, state };
+      return `host ${hostId} is ${state}`;
   }
-  return ctx.repairsOpen > 0 ? { kind: "repairs" } : undefined;
+  return ctx.repairsOpen > 0 ? REPAIRS_FIRST : undefined;
 }

@@ -7,21 +7,18 @@ import { type KeyspaceRecord, keyspaceGrowthOf, listOpenSplits, slotRangesOfKeys
 import { estimateSplitPauseMs, secondsText } from "../costs/split-pause.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction, PlanView } from "../pass/types.js";
-import { describeWaitReason } from "../pass/wait-text.js";
-import type { KeyspaceGrowthWait, SplitObstacle } from "../pass/waits.js";
+import type { TextWait } from "../pass/waits.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
-import { chooseAutoSplit } from "./auto-shards.js";
+import { chooseAutoSplit, createGrowthWait } from "./auto-shards.js";
 import {
   type AcceptedSplit,
   describeLongSplitPause,
   findKeyspaceSplitObstacle,
-  findLongSplitPauseObstacle,
   type PlannedSplit,
   planSplit,
   planSplitOrThrow,
   type SplitCandidate,
   type SplitRefusal,
-  toSplitRefusal,
 } from "./split-request.js";
 
 /** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
@@ -38,13 +35,13 @@ interface Share {
 /** The commands that begin splits in this pass, and the reasons why other wanted splits wait. */
 export interface KeyspaceGrowthPlan {
   readonly actions: readonly PlannedAction[];
-  readonly waits: readonly KeyspaceGrowthWait[];
+  readonly waits: readonly TextWait[];
 }
 
 /** Plans the next split of each keyspace that needs more shards. At most one split begins per planning pass. */
 export function planKeyspaceGrowth(ctx: PlanContext): KeyspaceGrowthPlan {
   const actions: PlannedAction[] = [];
-  const waits: KeyspaceGrowthWait[] = [];
+  const waits: TextWait[] = [];
   const splitting = new Set(listOpenSplits(ctx.view.db).map(({ keyspace }) => keyspace));
   for (const keyspace of ctx.view.db.keyspaces.values()) {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
@@ -65,9 +62,7 @@ export function explainKeyspaceGrowth(view: PlanView, keyspace: KeyspaceRecord):
   if (keyspace.growth === undefined) return "";
   const next = nextSplit(contextOf(view), keyspace);
   if (next === undefined) return "";
-  return "kind" in next
-    ? describeWaitReason(next)
-    : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
+  return "kind" in next ? `${next.text}` : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
 }
 
 /** Plans an operator's request to split one shard in half. Throws an OpError if the split cannot begin. */
@@ -94,14 +89,11 @@ export function forecastKeyspaceGrowth(
 ): KeyspaceGrowthForecast {
   const ctx = contextOf(view);
   const { name, ranges, spec } = keyspace;
-  const found = findKeyspaceSplitObstacle(ctx, keyspace);
-  const obstacle = found && toSplitRefusal(found);
+  const obstacle = findKeyspaceSplitObstacle(ctx, keyspace);
   if (wanted === "auto") {
     const next = chooseAutoSplit(ctx, keyspace);
     const now =
-      next === undefined
-        ? []
-        : ["kind" in next ? describeWaitReason(next) : `shard ${next.shardId} is split: ${next.reason}`];
+      next === undefined ? [] : ["kind" in next ? `${next.text}` : `shard ${next.shardId} is split: ${next.reason}`];
     return { obstacle, lines: [`the masters choose the number of shards of keyspace ${name}`, ...now], against: "" };
   }
   const [longest] = sharesOf(keyspace, wanted)
@@ -116,46 +108,43 @@ export function forecastKeyspaceGrowth(
     `keyspace ${name} grows from ${ranges.length} to ${pluralize(wanted, "shard")}, by one split at a time`,
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
   ];
-  return { obstacle, lines, against: describeLongSplitPause(longest.shardId, longest.pauseMs) };
+  return { obstacle, lines, against: describeLongSplitPause(longest.shardId, longest.pauseMs) ?? "" };
 }
 
 function contextOf(view: PlanView): PlanContext {
   return new PlanContext(view, view.detector.effectiveMs, 0);
 }
 
-function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | KeyspaceGrowthWait | undefined {
+function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | TextWait | undefined {
   const { wanted, allowsPause, failures, failedAtMs } = keyspaceGrowthOf(keyspace);
   const wishes = wanted === "auto" ? autoWishes(ctx, keyspace) : countWishes(keyspace, wanted);
   if ("kind" in wishes) return wishes;
   const [first] = wishes;
   if (first === undefined) return undefined;
-  const waits = (obstacle: SplitObstacle): KeyspaceGrowthWait => ({
-    kind: "growth",
-    keyspace: keyspace.name,
-    reason: first.reason,
-    obstacle,
-  });
   const { retryMs, retryMaxMs } = ctx.view.config;
   const sinceMs = ctx.view.wallClockMs - failedAtMs;
   const waitMs = failures === 0 ? 0 : backoffMs(BACKOFF_RETRIES * retryMs, retryMaxMs, failures - 1);
-  if (sinceMs >= 0 && sinceMs < waitMs) return waits({ kind: "aborted", failures, waitMs });
-  let why: SplitObstacle | undefined;
+  if (sinceMs >= 0 && sinceMs < waitMs) {
+    const last = failures === 1 ? "the last split was" : `the last ${failures} splits were`;
+    const obstacle = `${last} aborted, and the next one waits for ${secondsText(waitMs)} after that`;
+    return createGrowthWait(keyspace, first.reason, obstacle);
+  }
+  let why: string | undefined;
   for (const wish of wishes.slice(0, WISHES_MAX)) {
     const planned = planSplit(ctx, wish);
-    if ("kind" in planned) {
-      why ??= planned;
+    if ("code" in planned) {
+      why ??= planned.text;
       continue;
     }
     const obstacle =
-      planned.cautions[0] ??
-      (allowsPause ? undefined : findLongSplitPauseObstacle(wish.shardId, planned.expectedPauseMs));
+      planned.cautions[0] ?? (allowsPause ? undefined : describeLongSplitPause(wish.shardId, planned.expectedPauseMs));
     if (obstacle === undefined) return planned;
     why ??= obstacle;
   }
-  return why && waits(why);
+  return why === undefined ? undefined : createGrowthWait(keyspace, first.reason, why);
 }
 
-function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | KeyspaceGrowthWait {
+function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | TextWait {
   const next = chooseAutoSplit(ctx, keyspace);
   if (next === undefined || "kind" in next) return next ?? [];
   return [{ keyspace, ...next }];

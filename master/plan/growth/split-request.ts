@@ -2,6 +2,7 @@
  * Decides whether the split of a shard may begin now, and builds its command. Admin requests and automatic splits use
  * the same checks.
  */
+
 import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -16,15 +17,16 @@ import {
   slotRangesOfKeyspace,
 } from "../../db/index.js";
 import { checkShardAndPlanActions } from "../check/shard-rules.js";
+import { capacityShortageText } from "../costs/capacity-tracker.js";
 import {
   describeSplitPause,
   describeSplitSize,
   estimateSplitPauseMs,
   SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX,
+  secondsText,
 } from "../costs/split-pause.js";
 import type { PlanContext } from "../pass/plan-context.js";
-import { splitObstacleText } from "../pass/wait-text.js";
-import type { SplitObstacle } from "../pass/waits.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
 import { findSplitPreparingOnHost, whyNoCapacityForSplit } from "./split-capacity.js";
 
 /**
@@ -43,7 +45,7 @@ export interface SplitCandidate {
   readonly reason: string;
 }
 
-/** The error with which an admin request for a split is refused. */
+/** Why a split does not begin. An admin request for the split is refused with this error. */
 export interface SplitRefusal {
   readonly code: ErrorCode;
   readonly text: string;
@@ -56,7 +58,7 @@ export interface PlannedSplit {
   /** Description of what will happen. */
   readonly lines: readonly string[];
   /** An admin request proceeds despite these obstacles, whereas an automatic split waits until they are gone. */
-  readonly cautions: readonly SplitObstacle[];
+  readonly cautions: readonly string[];
 }
 
 /** A split that an operator has requested, and that has passed the checks. */
@@ -77,40 +79,42 @@ export interface AcceptedSplit extends Omit<PlannedSplit, "cautions"> {
 export function findKeyspaceSplitObstacle(
   ctx: PlanContext,
   { name, isCopy, ranges }: KeyspaceRecord,
-): SplitObstacle | undefined {
-  if (isCopy === true) return { kind: "isCopy", keyspace: name };
+): SplitRefusal | undefined {
+  if (isCopy === true) return refuse(`keyspace ${name} is a copy from a backup: promote it first`);
   const leaders = ranges.flatMap(({ shardId }) => ctx.current.leaderOf(shardId) ?? []);
   const other = leaders.find(({ info }) => info.split === undefined && !info.pending && info.fault === "");
-  return other && { kind: "noObjects", app: other.info.app };
+  return other && refuse(`app ${other.info.app} has no objects, and only shards of objects can be split`);
 }
 
 /** Checks whether the shard may be split now. Returns the planned split, or the obstacle that prevents it. */
-export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit | SplitObstacle {
+export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit | SplitRefusal {
   const { keyspace, shardId, reason } = wish;
   const { db, wallClockMs: atMs } = ctx.view;
   const shard = db.shards.get(shardId);
   const [, slots] = slotRangesOfKeyspace(keyspace).find(([id]) => id === shardId) ?? [];
-  if (shard?.confirmed === undefined || slots === undefined) return { kind: "creating", shardId };
+  if (shard?.confirmed === undefined || slots === undefined) return refuse(`shard ${shardId} is still being created`);
   const obstacle = findKeyspaceSplitObstacle(ctx, keyspace) ?? whyNotNow(ctx, keyspace);
   if (obstacle !== undefined) return obstacle;
-  if (slots.firstSlot === slots.lastSlot) return { kind: "oneSlot", shardId };
+  if (slots.firstSlot === slots.lastSlot) return refuse(`shard ${shardId} has only one slot`);
   const hold = ctx.holdOf(shard);
-  if (hold !== undefined) return { kind: "held", shardId, hold };
-  if (shard.operationId !== 0) return { kind: "changing", shardId, operationId: shard.operationId };
+  if (hold !== undefined) return refuse(`shard ${shardId} is ${hold.text}`);
+  if (shard.operationId !== 0)
+    return refuse(`operation ${shard.operationId} is changing shard ${shardId}`, "DL_ERR_OPERATION_OPEN");
   const { status, facts } = checkShardAndPlanActions(ctx, shard);
   const leader = facts?.leader?.info;
   if (status.health !== "healthy" || leader?.split?.phase !== "open") {
-    return { kind: "unhealthy", shardId, health: status.health, doing: status.doing, waits: status.waits };
+    const why = [status.doing, describeWaitReasons(status.waits)].filter((text) => text !== "").join("; ");
+    return refuse(`shard ${shardId} is not healthy: ${why || status.health}`);
   }
   const storage = storageOfApp(shard.spec.app);
-  const cautions: SplitObstacle[] = [];
+  const cautions: string[] = [];
   for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
     const lack = whyNoCapacityForSplit(ctx, hostId, leader.load, storage);
-    if (lack !== undefined) return { kind: "noRoom", shardId, hostId, evidence: lack };
+    if (lack !== undefined) return refuse(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
     const other = findSplitPreparingOnHost(ctx, hostId)?.shardId;
-    if (other !== undefined) cautions.push({ kind: "hostSplitting", hostId, shardId: other });
+    if (other !== undefined) cautions.push(`${hostId} is splitting shard ${other}, so both pauses get longer`);
     const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
-    if (resource !== undefined) cautions.push({ kind: "lowRoom", shardId, hostId, resource });
+    if (resource !== undefined) cautions.push(capacityShortageText(resource, hostId, shardId));
   }
   const pauseMs = estimateSplitPauseMs(leader.load, storage);
   const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (keyspaceGrowthOf(keyspace).failures > 0 ? 2 : 1);
@@ -132,36 +136,22 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
 /** Like `planSplit`, but throws the obstacle. */
 export function planSplitOrThrow(ctx: PlanContext, wish: SplitCandidate): AcceptedSplit {
   const planned = planSplit(ctx, wish);
-  if ("kind" in planned) {
-    const { code, text } = toSplitRefusal(planned);
-    throw new OpError(code, text);
-  }
+  if ("code" in planned) throw new OpError(planned.code, planned.text);
   const { command, expectedPauseMs, lines, cautions } = planned;
-  const warnings = cautions.map((caution) => `warning: ${splitObstacleText(caution)}`);
-  const against = describeLongSplitPause(wish.shardId, expectedPauseMs);
+  const warnings = cautions.map((caution) => `warning: ${caution}`);
+  const against = describeLongSplitPause(wish.shardId, expectedPauseMs) ?? "";
   return { command, expectedPauseMs, lines: [...lines, ...warnings], warnings, against };
 }
 
-/** Converts an obstacle into the error with which an admin request for a split is refused. */
-export function toSplitRefusal(obstacle: SplitObstacle): SplitRefusal {
-  return { code: codeOf(obstacle), text: splitObstacleText(obstacle) };
+function refuse(text: string, code: ErrorCode = "DL_ERR_REJECTED"): SplitRefusal {
+  return { code, text };
 }
 
-function codeOf(obstacle: SplitObstacle): ErrorCode {
-  if (obstacle.kind === "changing" || obstacle.kind === "siblingSplit") return "DL_ERR_OPERATION_OPEN";
-  const isWarming = obstacle.kind === "restrained" && obstacle.restraints.some(({ kind }) => kind === "warmUp");
-  return isWarming ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
-}
-
-/** Returns the obstacle for a pause that is so long that an operator must consent; undefined for a shorter pause. */
-export function findLongSplitPauseObstacle(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
-  return pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
-}
-
-/** Explains that the pause of a split is so long that an operator must consent. Returns "" for a shorter pause. */
-export function describeLongSplitPause(shardId: ShardId, pauseMs: number): string {
-  const obstacle = findLongSplitPauseObstacle(shardId, pauseMs);
-  return obstacle === undefined ? "" : splitObstacleText(obstacle);
+/** Explains that the pause of a split is so long that an operator must consent. Returns undefined for a shorter pause. */
+export function describeLongSplitPause(shardId: ShardId, pauseMs: number): string | undefined {
+  if (pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX) return undefined;
+  const what = `a split would pause shard ${shardId} for about ${secondsText(pauseMs)}`;
+  return `${what}, which is more than ${secondsText(SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX)}: accept that with --allow-pause`;
 }
 
 /**
@@ -175,15 +165,22 @@ function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
   return firstSlot + Math.max(1, Math.round((slots * Math.floor(pieces / 2)) / pieces));
 }
 
-function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObstacle | undefined {
+function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitRefusal | undefined {
   const { db, isBackingUp } = ctx.view;
-  if (ranges.length >= KEYSPACE_SHARDS_MAX) return { kind: "shardsMax", max: KEYSPACE_SHARDS_MAX };
-  if (!ctx.mayPlan) return { kind: "restrained", restraints: ctx.restraints };
+  if (ranges.length >= KEYSPACE_SHARDS_MAX) return refuse(`a keyspace has at most ${KEYSPACE_SHARDS_MAX} shards`);
+  if (!ctx.mayPlan) {
+    const code = ctx.restraints.some(({ kind }) => kind === "warmUp") ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
+    return refuse(`the masters are making no changes at the moment: ${describeWaitReasons(ctx.restraints)}`, code);
+  }
   const open = listOpenSplits(db).find(({ keyspace }) => keyspace === name);
-  if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
-  if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
+  if (open !== undefined)
+    return refuse(
+      `operation ${open.splitId} is splitting shard ${open.shardId} of the same keyspace`,
+      "DL_ERR_OPERATION_OPEN",
+    );
+  if (isBackingUp === true || db.backups.running !== undefined) return refuse("a backup is in progress");
   // Every shard of the keyspace needs a leader. The shard being split serves no calls until its objects' messages have
   // reached the other shards, and a shard without a leader cannot accept those messages.
   const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
-  return down && { kind: "noLeader", keyspace: name, firstSlot: down.firstSlot };
+  return down && refuse(`the shard of keyspace ${name} that begins at slot ${down.firstSlot} has no leader`);
 }

@@ -19,7 +19,7 @@ import { countRetiredShardsByHost, type RetiredShardCounts } from "./retired-cou
 import { findSlowHosts, type SlowHosts } from "./slow-hosts.js";
 import { LARGE_SNAPSHOT_TRANSFER_BYTES, shardRepairWeight } from "./transfer-weight.js";
 import type { PlanView } from "./types.js";
-import type { BalancingExclusion, HostEvacuationReason, PlanningRestriction, ShardHoldWait } from "./waits.js";
+import { lazy, type TextWait, type WaitReason } from "./waits.js";
 
 /**
  * A repair may wait for a better target host that is still busy with other snapshot transfers, until those transfers
@@ -71,7 +71,7 @@ export class PlanContext {
   #missed: ReadonlySet<HostId> | undefined;
   #additions: ReplicaAdditions | undefined;
   #retired: RetiredShardCounts | undefined;
-  #restraints: readonly PlanningRestriction[] | undefined;
+  #restraints: readonly WaitReason[] | undefined;
   /** The number of repairs in flight. */
   repairsOpen = 0;
   /** The total weight of the repairs in flight: how much they count against the limits (transfer-weight.ts). */
@@ -233,13 +233,13 @@ export class PlanContext {
   }
 
   /** Why changes are stopped or limited at the moment. */
-  get restraints(): readonly PlanningRestriction[] {
+  get restraints(): readonly WaitReason[] {
     const { db, detector, observeOnly } = this.view;
     const { paused, reason } = db.scheduler;
     this.#restraints ??= [
       ...detector.reasons,
-      ...(observeOnly === "" ? [] : [{ kind: "observeOnly", reason: observeOnly } as const]),
-      ...(paused ? [{ kind: "paused", reason } as const] : []),
+      ...(observeOnly === "" ? [] : [{ kind: "observeOnly", text: observeOnly } as const]),
+      ...(paused ? [{ kind: "paused", text: `paused: ${reason}` } as const] : []),
     ];
     return this.#restraints;
   }
@@ -248,7 +248,7 @@ export class PlanContext {
    * Returns why leaders must leave this host although it may be alive: it is being taken out of use, or it keeps
    * failing. Undefined if they may stay.
    */
-  evacuationReason(hostId: HostId): HostEvacuationReason | undefined {
+  evacuationReason(hostId: HostId): "removed" | "draining" | "in maintenance" | "stopping" | "failing" | undefined {
     const record = this.view.db.hosts.get(hostId);
     if (record === undefined) return undefined;
     if (record.removed) return "removed";
@@ -286,12 +286,14 @@ export class PlanContext {
   }
 
   /** Returns the operator's hold on the shard, or undefined if the shard is not on hold. */
-  holdOf(shard: ShardRecord): ShardHoldWait | undefined {
-    return shard.holdUntilMs > this.view.wallClockMs ? { kind: "held", reason: shard.holdReason } : undefined;
+  holdOf(shard: ShardRecord): TextWait | undefined {
+    return shard.holdUntilMs > this.view.wallClockMs
+      ? { kind: "held", text: lazy`held by an operator: ${shard.holdReason}` }
+      : undefined;
   }
 
   /** Returns why balancing must skip the shard: a hold, or a `balance` placement rule. Undefined if neither applies. */
-  heldBack(shard: ShardRecord): BalancingExclusion | undefined {
+  heldBack(shard: ShardRecord): TextWait | { readonly kind: "balanceRule"; readonly balance: string } | undefined {
     const balance = shard.spec.placement.length === 0 ? "on" : this.rules(shard.spec).balance;
     return balance === "on" ? this.holdOf(shard) : { kind: "balanceRule", balance };
   }

@@ -8,7 +8,7 @@ import type { MasterCommand, MasterStateView } from "../../db/index.js";
 import type { DetectorTiming, DetectorView, ReportView } from "../../detect/index.js";
 import type { HostResourceName } from "../costs/resources.js";
 import type { PlanMemory } from "./memory.js";
-import type { FullHostReliefObstacle, WaitReason } from "./waits.js";
+import type { WaitReason } from "./waits.js";
 
 /** Durations and limits of repair and balancing. */
 export interface PlanConfig {
@@ -213,7 +213,7 @@ export interface ShardStatus {
   readonly doing: string;
   /**
    * The reasons why the planner does not take steps that may be wanted. The list also contains notes that only explain
-   * the shard's condition and delay nothing (`Finding` in waits.ts).
+   * the shard's condition and delay nothing (`createNonBlockingNote` in waits.ts).
    */
   readonly waits: readonly WaitReason[];
   /**
@@ -297,7 +297,7 @@ export interface Plan {
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;
   /** The nearly full hosts from which no replica can be moved away, each with the reasons. */
-  readonly unrelieved?: ReadonlyMap<HostId, readonly FullHostReliefObstacle[]>;
+  readonly unrelieved?: ReadonlyMap<HostId, string>;
 }
 
 /** Why a shard is not spread, and what to expect. */

@@ -18,7 +18,6 @@ import {
 } from "../costs/resources.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { Plan, PlanView } from "../pass/types.js";
-import { fullHostReliefObstaclesText } from "../pass/wait-text.js";
 import { forecastDiskGrowthDuringBackup } from "./backup-growth.js";
 import { isLackOfCapacity, whyHostCannotTakeReplica } from "./placement.js";
 
@@ -115,7 +114,7 @@ function* notesOf(
   const warned = hosts.toReversed().flatMap(({ hostId }) => {
     const why = plan.unrelieved?.get(hostId);
     return warningLine(ctx.view.reports, hostId, name).map((line) =>
-      why ? `${line}; its replicas stay: ${fullHostReliefObstaclesText(why)}` : line,
+      why ? `${line}; its replicas stay: ${why}` : line,
     );
   });
   const lines = warned.slice(0, NAMED_MAX);

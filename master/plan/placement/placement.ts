@@ -5,6 +5,7 @@
  * that the status "unplaceable" can be explained.
  */
 
+import { pluralize } from "../../../shared/text/count.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { majorityOf } from "../../../shared/types/quorum.js";
@@ -28,7 +29,8 @@ import { isPreferredLeaderHost } from "../facts/eligibility.js";
 import { isHostTooOld } from "../facts/host-levels.js";
 import type { NonVoterSlot } from "../facts/non-voter-slots.js";
 import type { PlanContext } from "../pass/plan-context.js";
-import type { HostPlacementObstacle, HostShortage, WaitReason } from "../pass/waits.js";
+import { describeWaitReasons } from "../pass/wait-text.js";
+import { type HostPlacementObstacle, lazy, type WaitReason } from "../pass/waits.js";
 
 export interface PlacementRequest {
   readonly shardId: ShardId;
@@ -108,7 +110,8 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
     const awaited = soon.find((host) => isWorthWaiting(ctx, request, host, best.host));
     if (awaited === undefined) return placeOn(best.host);
     const busy = busyHosts.filter((hostId) => hostId === awaited.hostId);
-    return { waits: [{ kind: "betterHost", hostId: awaited.hostId }], temporary: true, busyHosts: busy };
+    const text = lazy`waiting for ${awaited.hostId}: the others would spread the members worse`;
+    return { waits: [{ kind: "betterHost", text }], temporary: true, busyHosts: busy };
   }
   const obstacles = rejected.map(({ obstacle }) => obstacle);
   return {
@@ -372,17 +375,16 @@ export function countHostsOnSameMachine(ctx: PlanContext, { labels }: HostRecord
   return count;
 }
 
+/** The hosts for the initial voters of a new shard, or the reason why there are not enough hosts. */
+export type NewShardPlacement = { readonly places: readonly ReplicaLocation[] } | { readonly reason: string };
+
 /**
  * Chooses the hosts for all initial voters of a new shard, or returns why there are not enough. A quorum of the voters
  * is placed on hosts that are up. With `acceptsAbsent`, the remaining voters go to silent hosts if no other host is
  * available, so that a deployment of three hosts can create shards while one is dead. Such a shard starts degraded like
  * the existing shards, and is repaired in the same way.
  */
-export function chooseInitialVoterHosts(
-  ctx: PlanContext,
-  spec: ShardSpec,
-  acceptsAbsent = true,
-): { readonly places: readonly ReplicaLocation[] } | HostShortage {
+export function chooseInitialVoterHosts(ctx: PlanContext, spec: ShardSpec, acceptsAbsent = true): NewShardPlacement {
   const places: ReplicaLocation[] = [];
   for (let i = 0; i < spec.voters; i++) {
     const staying = places.map(({ hostId }) => ({ hostId, role: "voter" as const }));
@@ -399,7 +401,8 @@ export function chooseInitialVoterHosts(
     let placement = placeReplica(ctx, request);
     if (!("place" in placement) && acceptsAbsent && ctx.mayPlan && i >= majorityOf(spec.voters))
       placement = placeReplica(ctx, { ...request, acceptsAbsent });
-    if (!("place" in placement)) return { placed: i, voters: spec.voters, waits: placement.waits };
+    if (!("place" in placement))
+      return { reason: `${i} of ${pluralize(spec.voters, "voter")} placed; ${describeWaitReasons(placement.waits)}` };
     places.push(placement.place);
     ctx.notePlaced(placement.place.hostId);
   }

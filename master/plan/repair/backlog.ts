@@ -1,5 +1,7 @@
 /** Explains that repairs are queued behind a limit, and estimates how long all of them will take. */
 
+import { pluralize } from "../../../shared/text/count.js";
+import { roundedDurationText } from "../../../shared/text/duration.js";
 import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
@@ -29,21 +31,24 @@ export function explainRepairBacklog(ctx: PlanContext, backlog: RepairBacklog, m
   const waiting = backlog.inAll + backlog.perHost;
   if (waiting === 0) return [];
   const { repairsMax, repairsPerHostMax } = view.db.limits;
+  const lowered = max < repairsMax ? `, lowered from ${repairsMax} during this outage` : "";
+  const small =
+    repairsWeight < running ? ", with small shards counted as fractions while the limits are unchanged" : "";
   const limit =
     backlog.inAll > 0
-      ? ({ limit: "inAll", max, usualMax: repairsMax } as const)
-      : ({ limit: "perHost", max: repairsPerHostMax, usualMax: repairsPerHostMax } as const);
+      ? `the limit of copies (${max} at a time${lowered}${small}; scheduler limits --copies)`
+      : `the limit of copies to one host (${repairsPerHostMax}${small}; scheduler limits --copies-per-host)`;
   const meanMs = meanCopyMs(view);
   const rounds = Math.ceil((waiting + running) / Math.max(1, running));
-  return [
-    {
-      kind: "backlog",
-      count: waiting,
-      hasSmallShards: repairsWeight < running,
-      ...limit,
-      ...(meanMs !== undefined && { leftMs: rounds * meanMs }),
-    },
-  ];
+  const time =
+    meanMs === undefined
+      ? "an estimate follows when the first repair has finished"
+      : `at the recent pace all are done in about ${roughly(rounds * meanMs)}`;
+  return [{ kind: "backlog", text: `${pluralize(waiting, "repair waits", "repairs wait")} for ${limit}; ${time}` }];
+}
+
+function roughly(ms: number): string {
+  return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : roundedDurationText(ms);
 }
 
 function meanCopyMs({ db, wallClockMs }: PlanView): number | undefined {

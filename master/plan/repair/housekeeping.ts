@@ -19,7 +19,7 @@ import { compareMembershipVersions, membersOfShard, type ShardRecord, stepTarget
 import type { LeaderClaim, ReplicaObservation } from "../../detect/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import type { NonMemberReplicaKeptReason, WaitReason } from "../pass/waits.js";
+import { lazy, type WaitReason } from "../pass/waits.js";
 import { buildHostRequestAction } from "./host-requests.js";
 
 /**
@@ -44,7 +44,10 @@ export function planReplicaRestarts(ctx: PlanContext, shard: ShardRecord): House
   for (const [replicaId, hostId] of membersOfShard(shard)) {
     if (!isRestartable(ctx, shard, replicaId, hostId)) continue;
     if (!ctx.takeRestart(hostId)) {
-      waiting.push({ kind: "restartLimit", replicaId, hostId });
+      waiting.push({
+        kind: "restartLimit",
+        text: lazy`replica ${replicaId} waits: host ${hostId} is at its limit of restarts`,
+      });
       continue;
     }
     const text = `restarting replica ${replicaId} on ${hostId}, its data is there`;
@@ -162,7 +165,7 @@ export function planNonMemberReplicaRemovals(ctx: PlanContext, shard: ShardRecor
     const name = `replica ${seen.replicaId} on ${seen.hostId}`;
     const doubt = whyNotZombie(shard, seen, leader);
     if (doubt !== undefined) {
-      waiting.push({ kind: "zombieKept", replicaId: seen.replicaId, hostId: seen.hostId, doubt });
+      waiting.push({ kind: "zombieKept", text: lazy`${name} is not a member, but is kept: ${doubt}` });
       continue;
     }
     const { hostId, replicaId } = seen;
@@ -240,21 +243,22 @@ function whyNotZombie(
   shard: ShardRecord,
   seen: ReplicaObservation,
   leader: LeaderClaim | undefined,
-): NonMemberReplicaKeptReason | undefined {
+): string | undefined {
   // The replicas of a deleted shard need no confirmation from a leader, because only shard 0 decides about deletion.
   if (shard.tombstone) return undefined;
   const m = shard.confirmed;
-  if (m === undefined) return "unconfirmed";
-  if (leader === undefined) return "noLeader";
+  if (m === undefined) return "the membership is not confirmed yet";
+  if (leader === undefined) return "no leader confirms it";
   const { lineage, configChangeIndex } = leader.info;
-  if (compareMembershipVersions({ lineage, configChangeIndex }, m) !== 0) return "leaderUnconfirmed";
-  if (roleOf(m, seen.replicaId) !== undefined) return "memberElsewhere";
+  if (compareMembershipVersions({ lineage, configChangeIndex }, m) !== 0)
+    return "its leader's membership is not confirmed yet";
+  if (roleOf(m, seen.replicaId) !== undefined) return "the id is a member on another host";
   const own = seen.info;
   if (
     own !== undefined &&
     compareMembershipVersions({ lineage: own.lineage, configChangeIndex: own.configChangeIndex }, m) > 0
   ) {
-    return "newerMembership";
+    return "it knows a newer membership";
   }
   return undefined;
 }

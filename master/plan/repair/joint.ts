@@ -93,5 +93,5 @@ export function describeJointPair(facts: ShardFacts | undefined): readonly WaitR
   const joint = facts?.membership.joint;
   if (joint === undefined) return NO_WAITS;
   const text = `joint consensus: replica ${joint.incoming} replaces replica ${joint.outgoing}, and the two share one vote`;
-  return [createNonBlockingNote("joint", text)];
+  return [createNonBlockingNote(text)];
 }

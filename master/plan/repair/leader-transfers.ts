@@ -19,7 +19,7 @@ import type { PreStepLeaderTransferReason } from "../pass/memory.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { isHostFaster } from "../pass/slow-hosts.js";
 import type { PlannedAction } from "../pass/types.js";
-import type { WaitReason } from "../pass/waits.js";
+import { lazy, type WaitReason } from "../pass/waits.js";
 import { buildHousekeepingRequestAction, type HousekeepingResult, NO_HOUSEKEEPING } from "./housekeeping.js";
 
 /**
@@ -66,8 +66,10 @@ export function planLeaderTransfer(
   const { hostId } = leader;
   const waitingFor = (wait: WaitReason): HousekeepingResult => ({ actions: [], doing: [], waiting: [wait] });
   const target = chooseNextLeader(ctx, facts, (to) => to !== hostId && fits(to));
-  if (target === undefined) return waitingFor({ kind: "noNextLeader", reason: why });
-  if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor({ kind: "transferLimit", reason: why });
+  if (target === undefined)
+    return waitingFor({ kind: "noNextLeader", text: lazy`${why}, and no other voter may lead` });
+  if (!ctx.takeTransfer(hostId, target.hostId))
+    return waitingFor({ kind: "transferLimit", text: lazy`${why}; waiting for other leader transfers` });
   const { replicaId } = target;
   const text = `${why}: moving the leader to replica ${replicaId} on ${target.hostId}`;
   ctx.memory.member(shard.shardId, replicaId).run("nextLeader");

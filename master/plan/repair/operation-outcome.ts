@@ -21,7 +21,12 @@ export const IDLE_OPERATION_RESULT: OperationPassResult = { actions: [], doing: 
  * result then has no action, and says that the operation waits because the host is at its limit of concurrent requests.
  */
 export function operationResultWithAction(action: PlannedAction | undefined, doing: string): OperationPassResult {
-  if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };
+  if (action === undefined)
+    return {
+      actions: [],
+      doing,
+      waiting: [{ kind: "requestLimit", text: "the host is at its limit of concurrent requests" }],
+    };
   return { actions: [action], doing, waiting: NO_WAITS };
 }
 

@@ -5,6 +5,7 @@
  * in plan.test.ts).
  */
 
+import { catchUpText } from "../../../shared/text/size-text.js";
 import type { HostAction } from "../../../shared/types/host-request.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { isInJointPair, roleOf } from "../../../shared/types/membership.js";
@@ -60,6 +61,8 @@ export const OPERATION_STEP_NOTES: Readonly<Record<OperationStep["kind"], string
  */
 const SENDER_FAILURES = 2;
 
+const LEADER_BEFORE_COPY: WaitReason = { kind: "leaderFirst", text: "transferring leadership before the copy" };
+
 export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationPassResult {
   const running = new RunningOperation(ctx, facts, operation, describe(operation));
   const current = operation.steps[operation.step];
@@ -68,7 +71,8 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (current.expectedLineage !== m.lineage) {
     return running.finish("canceled", "the membership was forced meanwhile");
   }
-  if (facts.leader === undefined) return running.wait({ kind: "noLeader", at: "operation" });
+  if (facts.leader === undefined)
+    return running.wait({ kind: "noLeader", text: "no leader has reported the current members" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // When an operation fails, shard 0 blames the replica that the current step targets. Here that step removes the old
@@ -315,7 +319,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
   const { ctx, facts, operation } = running;
   const target = step.targets[0];
   const leader = facts.leader;
-  if (target === undefined || leader === undefined) return running.wait({ kind: "noLeader", at: "step" });
+  if (target === undefined || leader === undefined) return running.wait({ kind: "noLeader", text: "no leader" });
   const { replicaId } = target;
   const cci = { configChangeIndex: facts.membership.configChangeIndex };
   switch (step.kind) {
@@ -323,8 +327,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationPassR
     case "addNonVoting":
     case "promote": {
       const { kind } = step;
-      if (kind !== "promote" && !ctx.current.has(target.hostId))
-        return running.wait({ kind: "targetSilent", hostId: target.hostId });
+      if (kind !== "promote" && !ctx.current.has(target.hostId)) return running.waitForSilentHost(target.hostId);
       const replaces = kind === "addNonVoting" ? undefined : memberToReplaceJointly(facts, operation);
       const change = { kind, replicaId, ...(replaces !== undefined && { replaces }) };
       const refusal = checkQuorumForStep(facts, change);
@@ -377,7 +380,9 @@ function moveLeaderBeforeRemoval(
   if (leader.info.replicaId !== replicaId) return undefined;
   if (!shouldAwaitLeaderTransfer(ctx, facts, "beforeRemoval")) return undefined;
   const { actions } = planLeaderTransfer(ctx, facts, `replica ${replicaId} is being removed`);
-  return actions.length === 0 ? undefined : { actions, doing, waiting: [{ kind: "leaderFirst", before: "removal" }] };
+  return actions.length === 0
+    ? undefined
+    : { actions, doing, waiting: [{ kind: "leaderFirst", text: "transferring leadership first" }] };
 }
 
 /**
@@ -395,7 +400,7 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Oper
   // If the host is taken out of use, only wait: `planLeaderEvacuation` already transfers all of that host's
   // leaderships.
   const actions = why === "slow" ? planLeaderTransfer(ctx, facts, `host ${from} is slow`, fits).actions : [];
-  return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
+  return { actions, doing, waiting: [LEADER_BEFORE_COPY] };
 }
 
 /**
@@ -415,17 +420,17 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Opera
   const fits = (): boolean => true;
   if (!hasLeaderCandidate(ctx, facts, fits) || !shouldAwaitLeaderTransfer(ctx, facts, "otherSender")) return undefined;
   const { actions } = planLeaderTransfer(ctx, facts, "members do not get their data from this leader", fits);
-  return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
+  return { actions, doing, waiting: [LEADER_BEFORE_COPY] };
 }
 
 function join(running: RunningOperation, target: ReplicaLocation): OperationPassResult {
   const { ctx, facts } = running;
-  if (!ctx.current.has(target.hostId)) return running.wait({ kind: "targetSilent", hostId: target.hostId });
+  if (!ctx.current.has(target.hostId)) return running.waitForSilentHost(target.hostId);
   const stored = ctx.view.reports.dataOn(target.hostId, facts.shard.shardId);
-  if (stored === undefined) return running.wait({ kind: "targetStart", hostId: target.hostId, awaits: "list" });
+  if (stored === undefined)
+    return running.wait({ kind: "targetStart", text: `host ${target.hostId} has not listed its data yet` });
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
-  if (stored.includes(target.replicaId))
-    return running.wait({ kind: "targetStart", hostId: target.hostId, awaits: "restart" });
+  if (stored.includes(target.replicaId)) return running.wait({ kind: "targetStart", text: "waiting for its restart" });
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
@@ -443,15 +448,14 @@ function catchUp(running: RunningOperation, target: ReplicaLocation): OperationP
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
   const reported = progress.find(({ replicaId }) => replicaId === target.replicaId);
-  if (member?.restoring === true) return running.wait({ kind: "copyLoading" });
-  if (!ctx.current.has(target.hostId)) return running.wait({ kind: "targetSilent", hostId: target.hostId });
+  if (member?.restoring === true)
+    return running.wait({ kind: "copyLoading", text: "the new replica is loading the snapshot" });
+  if (!ctx.current.has(target.hostId)) return running.waitForSilentHost(target.hostId);
   return running.wait({
     kind: "copy",
     replicaId: target.replicaId,
     hostId: target.hostId,
-    match,
-    commit,
-    reported,
+    progress: (reported && catchUpText(reported, commit)) || `${match} of ${commit} log entries`,
   });
 }
 

@@ -27,7 +27,7 @@ export function planQuarantinedReplicaStops(ctx: PlanContext, facts: ShardFacts)
     if (condition !== "diverged" || !runs) continue;
     const name = `replica ${replicaId} on ${hostId}, whose state differs`;
     if (role !== "nonVoting" && facts.margin < 0) {
-      waiting.push({ kind: "divergedKept", replicaId, hostId });
+      waiting.push({ kind: "divergedKept", text: `${name}, is not stopped: the others are not a quorum` });
       continue;
     }
     const leads = leader?.info.replicaId === replicaId;

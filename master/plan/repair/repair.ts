@@ -22,7 +22,7 @@ import {
 } from "../facts/member-facts.js";
 import { hostsWithReplicaOf, type ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
-import { createNonBlockingNote, NO_WAITS, type WaitReason } from "../pass/waits.js";
+import { createNonBlockingNote, lazy, NO_WAITS, type WaitReason } from "../pass/waits.js";
 import {
   findBrokenPlacementRule,
   type PlacementFailure,
@@ -235,7 +235,8 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
 
 function removing(facts: ShardFacts, oldMember: MemberFacts, reason: string): RepairDecision {
   const refusal = checkQuorumForStep(facts, { kind: "remove", replicaId: oldMember.replicaId });
-  if (refusal !== undefined) return { waiting: [{ ...refusal, blocked: { remove: oldMember.replicaId } }] };
+  if (refusal !== undefined)
+    return { waiting: [{ ...refusal, text: lazy`not removing replica ${oldMember.replicaId}: ${refusal.text}` }] };
   return { wantedOperation: { kind: "remove", reason, build: () => buildRemoval(facts, oldMember) } };
 }
 
@@ -248,7 +249,7 @@ interface Need {
 function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision {
   const { kind, reason } = need;
   const wait = checkCanAdd(ctx, facts, need);
-  if (wait !== undefined) return { waiting: [createNonBlockingNote("wanted", reason), wait] };
+  if (wait !== undefined) return { waiting: [createNonBlockingNote(reason), wait] };
   const build = (): BuiltOperation | UnplacedOperation =>
     reuseNonVoter(ctx, facts, need) ?? addOnNewHost(ctx, facts, need);
   return { wantedOperation: { kind, reason, build } };
@@ -258,9 +259,10 @@ function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision
 function checkCanAdd(ctx: PlanContext, facts: ShardFacts, { kind, oldMember }: Need): WaitReason | undefined {
   const addition = kind === "addWitness" ? witnessAdditionStep(facts, oldMember) : ({ kind: "addNonVoting" } as const);
   const refusal = checkQuorumForStep(facts, addition);
-  if (refusal !== undefined) return { ...refusal, blocked: "add" };
+  if (refusal !== undefined) return { ...refusal, text: lazy`not adding a replica: ${refusal.text}` };
   // The new member would get its state from this leader.
-  if (hasDivergedLeader(ctx, facts)) return { kind: "divergedLeader" };
+  if (hasDivergedLeader(ctx, facts))
+    return { kind: "divergedLeader", text: "the leader's state differs from the other replicas" };
   // A shard that crashes its hosts would crash the new host as well.
   const hostIds = hostsCrashedByShard(ctx, facts);
   if (hostIds.length > 0) return { kind: "crashesFollow", hostIds };
@@ -268,7 +270,10 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, { kind, oldMember }: N
   if (failure === undefined) return undefined;
   if (ctx.memory.shard(shardId).hasLasted("retryDelay", stepRetryDelayMs(ctx, failure.count), failure.count))
     return undefined;
-  return { kind: "retryDelay", operationId: failure.operationId, reason: failure.reason };
+  return {
+    kind: "retryDelay",
+    text: lazy`trying again later, operation ${failure.operationId} failed: ${failure.reason}`,
+  };
 }
 
 /**
@@ -329,8 +334,8 @@ function fallBackWithoutHost(
   if (unplaced.temporary || oldMember === undefined) return unplaced;
   // A restart may fix a stalled replica, but not damaged data.
   if (oldMember.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
-    const { action, wait } = planStalledMemberRestart(ctx, facts, oldMember);
-    return { ...unplaced, waits: [...unplaced.waits, wait], instead: action };
+    const { action, text } = planStalledMemberRestart(ctx, facts, oldMember);
+    return { ...unplaced, waits: [...unplaced.waits, { kind: "stalledRestart", text }], instead: action };
   }
   return canRemoveFirst(facts, oldMember) ? buildRemoval(facts, oldMember) : unplaced;
 }

@@ -53,14 +53,19 @@ export function chooseReplacementStep(
   // While the new member is not live, keep a live old voter. If the new member is not promoted yet, keep even a lost
   // old voter: should the new member fail, the old voter may still return with its data.
   if (!newMember.live && (promotion !== undefined || old.live)) {
-    return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
+    return {
+      wait: { kind: "newcomerBehind", text: `the new replica ${newMember.replicaId} is down or has not caught up` },
+    };
   }
   const early = whyCannotReplaceYet(newMember, old);
   if (early !== undefined) return { wait: early };
   if (promotion === undefined) return current;
   if (!promotionRaisesQuorum(facts)) return promotion;
   const gone = isGone(ctx, facts, old);
-  if (gone === undefined) return { wait: { kind: "oldVoterUnheard", replicaId: old.replicaId, hostId: old.hostId } };
+  if (gone === undefined) {
+    const text = `checking whether replica ${old.replicaId} on ${old.hostId} still runs`;
+    return { wait: { kind: "oldVoterUnheard", text } };
+  }
   return gone ? (stepOf("remove") ?? current) : promotion;
 }
 

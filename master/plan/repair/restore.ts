@@ -145,13 +145,13 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   const info = ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId);
   const lost = whyTargetHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined) return running.finish("failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`);
-  if (!ctx.current.has(hostId)) return running.wait({ kind: "targetSilent", hostId });
-  if (info !== undefined) return running.wait({ kind: "firstElection" });
+  if (!ctx.current.has(hostId)) return running.waitForSilentHost(hostId);
+  if (info !== undefined) return running.waitForFirstElection();
   const loss = assessQuorumLoss(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
     return running.finish("canceled", "a member with data is back");
   }
-  if (loss.allLost === undefined) return running.wait({ kind: "lossUnproven", evidence: loss.text });
+  if (loss.allLost === undefined) return running.wait({ kind: "lossUnproven", text: loss.text });
   // An earlier, abandoned restore may have created its replica after all, in the next lineage, and that replica's host
   // may return. The old and the new replica must never share a lineage, so skip one lineage number per failed restore.
   const { failure } = facts.shard;

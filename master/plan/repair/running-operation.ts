@@ -1,4 +1,5 @@
 /** An open operation during one planning pass. Its methods return what the pass does with it. */
+import type { HostId } from "../../../shared/types/ids.js";
 import type { Operation } from "../../db/index.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
@@ -36,5 +37,15 @@ export class RunningOperation<Facts extends ShardFacts | undefined = ShardFacts>
   /** Does nothing in this pass, and says why. */
   wait(...reasons: readonly WaitReason[]): OperationPassResult {
     return operationResultWithWaits(this.doing, ...reasons);
+  }
+
+  /** Waits for a report from the host of the new replica. */
+  waitForSilentHost(hostId: HostId): OperationPassResult {
+    return this.wait({ kind: "targetSilent", text: `host ${hostId} is silent` });
+  }
+
+  /** Waits until a recovered or restored replica leads. */
+  waitForFirstElection(): OperationPassResult {
+    return this.wait({ kind: "firstElection", text: "waiting for the replica to become the leader" });
   }
 }

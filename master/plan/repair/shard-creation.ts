@@ -14,15 +14,13 @@ import type { Operation, ReplicaLocation, ShardRecord } from "../../db/index.js"
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
-import { describeWaitReasons } from "../pass/wait-text.js";
-import type { InitialMemberState, PendingInitialMember, WaitReason } from "../pass/waits.js";
+import { lazy, type WaitReason } from "../pass/waits.js";
 import { buildHostRequestAction, hasStepAttemptExpired, stepRequestId } from "./host-requests.js";
 import type { OperationPassResult } from "./operation-outcome.js";
 import { RunningOperation } from "./running-operation.js";
 
 type Readiness =
-  | { readonly ready: "running" }
-  | { readonly ready: "askable" | "waiting" | "unable"; readonly state: InitialMemberState };
+  { readonly ready: "running" } | { readonly ready: "askable" | "waiting" | "unable"; readonly why: string };
 
 export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, operation: Operation): OperationPassResult {
   const leader = ctx.current.leaderOf(shard.shardId);
@@ -33,23 +31,24 @@ export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, oper
   // These replicas run, but cannot reach the others to elect a leader.
   const apart = all
     .filter((m) => m.ready === "running" && ctx.whyIsolated(m.place.hostId) !== "")
-    .map(({ place }) => ({ place, state: { kind: "isolated", evidence: ctx.whyIsolated(place.hostId) } as const }));
+    .map(({ place }) => ({ place, why: ctx.whyIsolated(place.hostId) }));
   const members = [...missing, ...apart].map(
-    ({ place: { replicaId, hostId }, state }): PendingInitialMember => ({ replicaId, hostId, state }),
+    ({ place, why }) => lazy`replica ${place.replicaId} on ${place.hostId}: ${why}`,
   );
-  const waits: WaitReason[] = members.length === 0 ? [] : [{ kind: "initialMembers", members, isHopeless: false }];
+  const list = members.reduce((before, member, at) => (at === 0 ? member : lazy`${before}; ${member}`), "");
+  const waits: WaitReason[] = members.length === 0 ? [] : [{ kind: "initialMembers", text: list }];
   if (shard.confirmed !== undefined && leader !== undefined && missing.every((m) => m.ready === "unable")) {
-    const note =
-      missing.length === 0 ? "all initial members run" : `started; to be replaced: ${describeWaitReasons(waits)}`;
+    const note = missing.length === 0 ? "all initial members run" : `started; to be replaced: ${list}`;
     return running.finish("done", note);
   }
   const askable = missing.filter((m) => m.ready === "askable");
   if (askable.length === 0) {
-    if (isHopeless(shard, members.length)) return running.wait({ kind: "initialMembers", members, isHopeless: true });
-    return running.wait(...waits);
+    if (!isHopeless(shard, members.length)) return running.wait(...waits);
+    const text = lazy`cannot start yet (${list}); if these hosts are lost, delete the shard and create it again`;
+    return running.wait({ kind: "initialMembers", text });
   }
   if (hasStepAttemptExpired(ctx, operation)) {
-    const note = `not all are running yet (${describeWaitReasons(waits)}), trying again`;
+    const note = `not all are running yet (${list}), trying again`;
     return running.advance(operation.step, note);
   }
   const actions: PlannedAction[] = [];
@@ -85,28 +84,25 @@ function readiness(
   const host = ctx.host(place.hostId);
   const m = shard.confirmed;
   if (m !== undefined && !m.voters.has(place.replicaId)) return { ready: "running" };
-  if (record === undefined || record.removed) return { ready: "unable", state: { kind: "hostRemoved" } };
-  if (record.dataSetId !== place.dataSetId) return { ready: "unable", state: { kind: "dataSetLost" } };
-  if (host?.liveness === "down") return { ready: "unable", state: { kind: "hostDown" } };
-  if (host?.state === "Refused") return { ready: "unable", state: { kind: "hostRefused" } };
-  if (!ctx.current.has(place.hostId))
-    return { ready: "waiting", state: { kind: "hostSilent", state: host?.state ?? "Unknown" } };
+  if (record === undefined || record.removed) return { ready: "unable", why: "the host was removed" };
+  if (record.dataSetId !== place.dataSetId) return { ready: "unable", why: "the host lost its data set" };
+  if (host?.liveness === "down") return { ready: "unable", why: "the host is Down" };
+  if (host?.state === "Refused") return { ready: "unable", why: "the host cannot use its directory" };
+  if (!ctx.current.has(place.hostId)) return { ready: "waiting", why: `the host is ${host?.state ?? "Unknown"}` };
   const info = ctx.view.reports.replicaOn(place.hostId, shard.shardId, place.replicaId);
   if (info !== undefined) {
-    return info.fault === ""
-      ? { ready: "running" }
-      : { ready: "unable", state: { kind: "faulty", evidence: info.fault } };
+    return info.fault === "" ? { ready: "running" } : { ready: "unable", why: info.fault };
   }
   const stored = ctx.view.reports.dataOn(place.hostId, shard.shardId);
-  if (stored === undefined) return { ready: "waiting", state: { kind: "unlisted" } };
-  if (stored.includes(place.replicaId)) return { ready: "waiting", state: { kind: "restarting" } };
+  if (stored === undefined) return { ready: "waiting", why: "the host has not listed its data yet" };
+  if (stored.includes(place.replicaId)) return { ready: "waiting", why: "restarting where its data is" };
   const match = leader?.info.progress.find((p) => p.replicaId === place.replicaId)?.match ?? 0;
   const timers = ctx.memory.member(shard.shardId, place.replicaId);
   if (match > 0 && timers.hasLasted("absentAtCreation", ctx.view.config.timing.suspectMs)) {
-    return { ready: "unable", state: { kind: "dataGone" } };
+    return { ready: "unable", why: "it ran before and its data is gone" };
   }
-  if (match > 0) return { ready: "waiting", state: { kind: "inContact" } };
-  return { ready: "askable", state: { kind: "notStarted" } };
+  if (match > 0) return { ready: "waiting", why: "its leader is already in contact with it" };
+  return { ready: "askable", why: "not started yet" };
 }
 
 /**

@@ -35,12 +35,10 @@ export function continueShardRecovery(ctx: PlanContext, facts: ShardFacts, opera
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return running.wait(...ctx.restraints);
   const info = ctx.current.has(hostId) ? ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
-  if (info?.fault === "" && info.lineage > step.expectedLineage) return running.wait({ kind: "firstElection" });
+  if (info?.fault === "" && info.lineage > step.expectedLineage) return running.waitForFirstElection();
   const loss = assessRecovery(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
-    return loss.over
-      ? running.finish("canceled", loss.text)
-      : running.wait({ kind: "lossUnproven", evidence: loss.text });
+    return loss.over ? running.finish("canceled", loss.text) : running.wait({ kind: "lossUnproven", text: loss.text });
   }
   return requestRecovery(running, survivor, loss);
 }

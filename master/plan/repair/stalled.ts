@@ -14,6 +14,7 @@
  * - A replica is restarted only while the other members form a quorum without it.
  */
 
+import { exactDurationText } from "../../../shared/text/duration.js";
 import { isAmong, isQuorum } from "../../../shared/types/quorum.js";
 import { applyTroubleText } from "../../../shared/types/replica-report.js";
 import type { MemberFacts } from "../facts/member-facts.js";
@@ -51,7 +52,9 @@ export function explainReplacementGracePeriod(ctx: PlanContext, facts: ShardFact
   const isWaitedFor = facts?.members.some(
     ({ trouble, eviction }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && eviction === undefined,
   );
-  return isWaitedFor ? [{ kind: "troubleGrace", graceMs: ctx.view.config.timing.downMs }] : NO_WAITS;
+  if (!isWaitedFor) return NO_WAITS;
+  const text = `it is replaced if that lasts ${exactDurationText(ctx.view.config.timing.downMs)}`;
+  return [{ kind: "troubleGrace", text }];
 }
 
 /**
@@ -61,7 +64,8 @@ export function explainReplacementGracePeriod(ctx: PlanContext, facts: ShardFact
 export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): WaitReason | undefined {
   if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !isNotApplyingOrServing(newMember)))
     return undefined;
-  return { kind: "newcomerNotApplied", replicaId: newMember.replicaId, index: trouble.lastIndex };
+  const text = `the new replica ${newMember.replicaId} has not applied entry ${trouble.lastIndex} yet`;
+  return { kind: "newcomerNotApplied", text };
 }
 
 /**
@@ -69,9 +73,9 @@ export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberF
  * for the status.
  */
 export interface MemberRestartPlan {
-  readonly action: PlannedAction | undefined;
+  readonly action?: PlannedAction | undefined;
   /** The explanation for the status. It says what is done instead of a replacement, or what an operator can do. */
-  readonly wait: WaitReason;
+  readonly text: string;
 }
 
 /**
@@ -80,11 +84,10 @@ export interface MemberRestartPlan {
  */
 export function planStalledMemberRestart(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): MemberRestartPlan {
   const { replicaId, hostId, trouble } = member;
-  const wait = { kind: "stalledRestart", replicaId, hostId } as const;
-  if (trouble?.kind !== "stalled" || !trouble.canRestart)
-    return { action: undefined, wait: { ...wait, state: "impossible" } };
+  const byHand = "add a host, or restart the process of its host";
+  if (trouble?.kind !== "stalled" || !trouble.canRestart) return { text: byHand };
   if (!isQuorum(facts.membership, isAmong(facts.members.filter((m) => m.supportsQuorum && m !== member)))) {
-    return { action: undefined, wait: { ...wait, state: "noQuorum" } };
+    return { text: `it is not restarted, because the others are not a quorum: ${byHand}` };
   }
   // Restart only one member at a time. Just after a restart is requested, the reports still show that member as live,
   // so the check above counts too many votes.
@@ -93,12 +96,9 @@ export function planStalledMemberRestart(ctx: PlanContext, facts: ShardFacts, me
   const other = facts.members.find(
     (m) => m !== member && ctx.memory.isCooling(["restarted", shardId, m.replicaId], blindMs),
   );
-  if (other !== undefined) return { action: undefined, wait: { ...wait, state: { after: other.replicaId } } };
+  if (other !== undefined) return { text: `it is restarted after replica ${other.replicaId}` };
   ctx.memory.startCooldown(["restarted", shardId, replicaId]);
   const text = `restarting replica ${replicaId} on ${hostId} instead`;
   const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "stalled" };
-  return {
-    action: buildHousekeepingRequestAction(request, { kind: "restart", replicaId }),
-    wait: { ...wait, state: "requested" },
-  };
+  return { action: buildHousekeepingRequestAction(request, { kind: "restart", replicaId }), text };
 }

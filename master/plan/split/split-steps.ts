@@ -30,7 +30,7 @@ import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction } from "../pass/types.js";
 import { describeWaitReasons } from "../pass/wait-text.js";
-import type { AwaitedSplitStep, WaitReason } from "../pass/waits.js";
+import type { WaitReason } from "../pass/waits.js";
 import {
   buildAdvanceOperationAction,
   buildFinishOperationAction,
@@ -160,8 +160,10 @@ function whyAbort(
 function freeze({ ctx, shard, split, doing }: Running): OperationPassResult {
   const { shardId, splitId } = split;
   const request = splitRequest(ctx, shard, { kind: "freeze", splitId });
-  const kind = hasReported(ctx, shardId, splitId, "draining") ? "messages" : "freeze";
-  return asking(ctx, [request], doing, { kind: "splitPrepare", awaits: { kind } });
+  const text = hasReported(ctx, shardId, splitId, "draining")
+    ? "waiting for its messages to reach the other shards"
+    : "waiting for the shard to freeze";
+  return asking(ctx, [request], doing, { kind: "splitPrepare", text });
 }
 
 /**
@@ -184,16 +186,16 @@ function createChildren(running: Running): OperationPassResult {
       return publish(running);
   }
   const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
-  const awaits: AwaitedSplitStep =
+  const text =
     first === undefined
-      ? { kind: "leader", shardId: leaderless?.shardId }
-      : { kind: "replica", shardId: first.shardId, replicaId: first.place.replicaId, hostId: first.place.hostId };
+      ? `waiting for shard ${leaderless?.shardId} to elect a leader`
+      : `waiting for replica ${first.place.replicaId} of shard ${first.shardId} on ${first.place.hostId}`;
   const note = OPERATION_STEP_NOTES.createChildren;
   const next =
     operation.step === 0
       ? buildAdvanceOperationAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note })
       : undefined;
-  return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", awaits });
+  return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", text });
 }
 
 /**
@@ -275,13 +277,14 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Operatio
  */
 function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): OperationPassResult {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
-    return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
+    const text = "waiting for the old shard to retire";
+    return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", text });
   }
   const isThere = ({ shardId }: SplitChild): boolean => ctx.view.db.shards.get(shardId)?.tombstone === false;
   const frozen = split.children.find((child) => isThere(child) && !hasThawed(ctx, child.shardId, split.splitId));
   return frozen === undefined
     ? end(ctx, split, doing)
-    : operationResultWithWaits(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
+    : operationResultWithWaits(doing, { kind: "splitEnd", text: `waiting for shard ${frozen.shardId} to thaw` });
 }
 
 /**
@@ -294,7 +297,7 @@ function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Operati
   if (hasThawed(ctx, shard.shardId, splitId)) return end(ctx, split, doing);
   return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], doing, {
     kind: "splitEnd",
-    awaits: "thaw",
+    text: "waiting for the shard to thaw",
   });
 }
 
@@ -325,9 +328,10 @@ function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClai
       ? isPublishedChild(db, shardId)
       : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wereSplitChildrenNeverThawed(ctx, shard, splitId);
   if (mayThaw) return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
+  const advice = phase === "born" ? "delete it once its parent runs again" : "its children may have taken commands";
   return operationResultWithWaits("", {
     kind: "unknownSplit",
-    state: { kind: phase === "born" ? "frozenChild" : "frozenParent", splitId },
+    text: `it is frozen by split ${splitId}, which the masters do not know: ${advice}`,
   });
 }
 

@@ -12,8 +12,6 @@ import type { SplitReport } from "../../../shared/types/split.js";
 import { findSplitThatRetiredShard, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
-import { describeSplitChildren } from "../pass/wait-text.js";
-import type { UnknownSplitState } from "../pass/waits.js";
 import { buildMasterCommandAction } from "../repair/host-requests.js";
 import {
   type OperationPassResult,
@@ -32,21 +30,14 @@ export function planRecordingOfUnknownSplit(
 ): OperationPassResult {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
-  const ids = children.map((child) => child.shardId);
-  const unknown = (state: UnknownSplitState): OperationPassResult =>
-    operationResultWithWaits("", { kind: "unknownSplit", state });
-  if (!slotsByShard(db.keyspaces).has(shardId)) return unknown({ kind: "noKeyspace", children: ids });
+  const what = `it was split into shards ${children.map((child) => child.shardId).join(" and ")}`;
+  const unknown = (text: string): OperationPassResult => operationResultWithWaits("", { kind: "unknownSplit", text });
+  if (!slotsByShard(db.keyspaces).has(shardId)) return unknown(`${what}, and belongs to no keyspace`);
   const missing = children.find((child) => db.shards.get(child.shardId)?.tombstone !== false);
-  if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });
-  if (!ctx.mayPlan) return unknown({ kind: "notRecorded", children: ids });
-  return operationResultWithAction(
-    buildMasterCommandAction(
-      shardId,
-      { kind: "adoptSplit", shardId, splitId, children, atMs },
-      describeSplitChildren(ids),
-    ),
-    "recording its split",
-  );
+  if (missing !== undefined) return unknown(`${what}: adopt shard ${missing.shardId} with drumline shard adopt`);
+  if (!ctx.mayPlan) return unknown(`${what}, which the masters have not recorded yet`);
+  const action = buildMasterCommandAction(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, what);
+  return operationResultWithAction(action, "recording its split");
 }
 
 /**

@@ -28,8 +28,8 @@ export function* planMissingKeyspaceShards(ctx: PlanContext): SteppedComputation
       if (shardId !== 0) continue;
       if (actions.length === AT_ONCE) return { actions, waits };
       const placement = chooseInitialVoterHosts(ctx, spec);
-      if ("waits" in placement) {
-        waits.push({ kind: "missingShards", keyspace: name, shortage: placement });
+      if ("reason" in placement) {
+        waits.push({ kind: "missingShards", text: `keyspace ${name} lacks shards: ${placement.reason}` });
         break;
       }
       const { places } = placement;
