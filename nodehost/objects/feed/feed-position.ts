@@ -1,20 +1,13 @@
 /**
  * The position of a reader of the change feed in one shard. Clients keep these bytes in their cursors, and only hosts
- * read them. The encoding has these fields of `FeedPosition`, in this order:
- *
- *   varints          `logId`, `shardId`, `lineage`, `slots`, `offset`, `seen - offset`, `checksum`
- *   optional string  `afterKey`
- *   u8               1 if the initial listing is not complete, otherwise 0
- *
- * After a 1 come the fields of `listing`: the strings `type` and `key`, and the optional strings `part` and `afterKey`.
- * An optional string is a u8 1 followed by the string, or a u8 0 if it is absent.
- *
- * From feature level 11 on, `formats` may follow: a varint count, each a string, a varint and a u8.
+ * read them. They consist of a `StoredPosition`. From feature level 11 on, `FeedFormats` may follow.
  */
+
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { bool, type Infer, list, orUndefined, record, text, varint } from "../state/formats/codecs.js";
 import type { ChangeLog } from "../state/stores/change-log.js";
 
 /**
@@ -33,12 +26,29 @@ export interface InitialListingPosition {
 }
 
 /** The format in which a reader has got the objects of one type (feed-formats.ts). */
-export interface FeedFormat {
-  readonly type: string;
-  readonly checksum: number;
+const FeedFormat = record({
+  type: text,
+  checksum: varint,
   /** True if the listing that is in progress includes the type. */
-  readonly isListed: boolean;
-}
+  isListed: bool,
+});
+export type FeedFormat = Infer<typeof FeedFormat>;
+const FeedFormats = list(FeedFormat);
+
+/** The fields that every encoded position has. `ahead` is `seen - offset`. */
+const StoredPosition = record({
+  logId: varint,
+  shardId: varint,
+  lineage: varint,
+  slots: varint,
+  offset: varint,
+  ahead: varint,
+  checksum: varint,
+  afterKey: orUndefined(text),
+  listing: orUndefined<InitialListingPosition>(
+    record({ type: text, key: text, part: orUndefined(text), afterKey: orUndefined(text) }),
+  ),
+});
 
 /**
  * How far a reader of the change feed has got, in the change log and in the initial listing of all existing objects.
@@ -81,15 +91,10 @@ export function encodeFeedPosition(
   source: FeedSourceShard,
   { offset, afterKey, listing, formats }: FeedProgress,
 ): Uint8Array {
-  const w = new ValueWriter().varint(log.id).varint(source.shardId).varint(source.lineage).varint(source.slots);
-  w.varint(offset).varint(log.end - offset);
-  writeKey(w.varint(log.checksum), afterKey).u8(Number(listing !== undefined));
-  if (listing !== undefined) writeKey(writeKey(w.text(listing.type).text(listing.key), listing.part), listing.afterKey);
-  if (formats !== undefined) w.varint(formats.length);
-  for (const { type, checksum, isListed } of formats ?? [])
-    w.text(type)
-      .varint(checksum)
-      .u8(Number(isListed && listing !== undefined));
+  const ofLog = { logId: log.id, ahead: log.end - offset, checksum: log.checksum };
+  const w = StoredPosition.write(new ValueWriter(), { ...source, ...ofLog, offset, afterKey, listing });
+  if (formats !== undefined)
+    FeedFormats.write(w, listing === undefined ? formats.map((format) => ({ ...format, isListed: false })) : formats);
   return w.finish();
 }
 
@@ -97,15 +102,10 @@ export function encodeFeedPosition(
 export function decodeFeedPosition(bytes: Uint8Array): FeedPosition {
   const r = new ValueReader(bytes);
   try {
-    const [logId, shardId, lineage, slots, offset] = [r.varint(), r.varint(), r.varint(), r.varint(), r.varint()];
-    const [seen, checksum, afterKey] = [offset + r.varint(), r.varint(), readKey(r)];
-    const listing =
-      r.u8() === 1 ? { type: r.text(), key: r.text(), part: readKey(r), afterKey: readKey(r) } : undefined;
-    const formats = r.isAtEnd
-      ? undefined
-      : r.items(() => ({ type: r.text(), checksum: r.varint(), isListed: r.u8() === 1 }));
+    const { ahead, ...position } = StoredPosition.read(r);
+    const formats = r.isAtEnd ? undefined : FeedFormats.read(r);
     r.end();
-    return { logId, shardId, lineage, slots, offset, seen, checksum, afterKey, listing, ...(formats && { formats }) };
+    return { ...position, seen: position.offset + ahead, ...(formats && { formats }) };
   } catch (error) {
     throw error instanceof MalformedError ? invalidArgument("the position in the change log cannot be read") : error;
   }
@@ -136,12 +136,4 @@ export function checkFeedPosition(
   // Compare the checksum too, because a lineage can repeat: a backup may be restored twice, or a data directory be
   // replaced with an older copy.
   if (log.checksumAt(position.seen) !== position.checksum) throw gap(restored);
-}
-
-function writeKey(w: ValueWriter, key: string | undefined): ValueWriter {
-  return key === undefined ? w.u8(0) : w.u8(1).text(key);
-}
-
-function readKey(r: ValueReader): string | undefined {
-  return r.u8() === 1 ? r.text() : undefined;
 }

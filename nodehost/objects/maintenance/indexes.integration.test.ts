@@ -12,12 +12,12 @@ import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { objectApp } from "../app.js";
+import { texts } from "../state/formats/codecs.js";
 import {
   type CollectionAndIndexChanges,
   encodeStageRowsEntry,
   encodeSweepRowsEntry,
   type LegacyIndexBuildPage,
-  writeStringList,
 } from "../state/formats/data-changes.js";
 import { beginEntry, EntryKind, encodeFeatureLevelEntry } from "../state/formats/entry.js";
 import { encodeOutcomesEntry, StateChangeKind } from "../state/formats/outcome.js";
@@ -194,10 +194,9 @@ function encodeLegacyIndexBuildEntry({
   next,
   objects,
 }: LegacyIndexBuildPage): Uint8Array {
-  const w = writeStringList(beginEntry(EntryKind.Fill).text(type).varint(version), names);
+  const w = texts.write(beginEntry(EntryKind.Fill).text(type).varint(version), names);
   w.varint(id).text(from).text(next).varint(objects.length);
-  for (const { key, revision, error, values } of objects)
-    writeStringList(w.text(key).varint(revision).text(error), values);
+  for (const { key, revision, error, values } of objects) texts.write(w.text(key).varint(revision).text(error), values);
   return w.finish();
 }
 

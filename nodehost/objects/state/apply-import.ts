@@ -19,12 +19,18 @@ import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
 import type { ObjectName } from "./expiry.js";
-import { beginEntry, EntryKind, OUTCOME_ENTRY_KINDS, readEntryKind } from "./formats/entry.js";
+import {
+  beginEntry,
+  EntryKind,
+  encodeEntry,
+  ObjectNames,
+  OUTCOME_ENTRY_KINDS,
+  readEntryKind,
+} from "./formats/entry.js";
 import { type DecodedOutcome, type OutcomeApplier, StateChangeKind } from "./formats/outcome.js";
 import { latin1Of } from "./formats/stored-object.js";
 import { isEffectOrResult, TaskKind } from "./formats/task.js";
-import type { TaskChange } from "./formats/task-changes.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "./formats/task-changes.js";
+import { GiveUpCause, type TaskChange } from "./formats/task-changes.js";
 import type { Task } from "./stores/task-store.js";
 
 /**
@@ -64,7 +70,7 @@ export function encodeImportEntry(
   rules: readonly ImportRule[],
   outcomes: Uint8Array,
 ): Uint8Array {
-  const w = writeGiveUpCause(beginEntry(EntryKind.Import), failure).varint(rules.length);
+  const w = GiveUpCause.write(beginEntry(EntryKind.Import), failure).varint(rules.length);
   for (const { keepsWork = false, missingPages = -1, timerCount = -1 } of rules) {
     w.u8(Number(keepsWork));
     w.varint(missingPages + 1).varint(timerCount + 1);
@@ -74,9 +80,7 @@ export function encodeImportEntry(
 
 /** Builds the log entry that lets the suspended timers of these imported objects run. */
 export function encodeReleaseTimersEntry(objects: readonly ObjectName[]): Uint8Array {
-  const w = beginEntry(EntryKind.Release).varint(objects.length);
-  for (const { type, key } of objects) w.text(type).text(key);
-  return w.finish();
+  return encodeEntry(EntryKind.Release, ObjectNames, objects);
 }
 
 /** Builds the log entry that records how far an import has come. */
@@ -94,7 +98,7 @@ export function applyImport(
   perform: OutcomeApplier,
   applyAll: (outcomes: ValueReader, kind: number, apply: OutcomeApplier) => unknown,
 ): Uint8Array {
-  const [failure, rules, outcomes] = [readGiveUpCause(r), r.items(readRule), new ValueReader(r.blob())];
+  const [failure, rules, outcomes] = [GiveUpCause.read(r), r.items(readRule), new ValueReader(r.blob())];
   const kind = readEntryKind(outcomes);
   if (!OUTCOME_ENTRY_KINDS.includes(kind)) throw new MalformedError(`an import holds an entry of kind ${kind}`);
   const results: number[] = [];
@@ -204,7 +208,7 @@ function hold(state: TaskApplyContext, outcome: DecodedOutcome, alarmId: number,
 export function applyReleaseTimers(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;
   let total = 0;
-  for (const object of r.items(() => ({ type: r.text(), key: r.text() }))) {
+  for (const object of ObjectNames.read(r)) {
     if (total >= RELEASED_TIMERS) return;
     const held = data.imports.held(object);
     if (held === undefined) continue;

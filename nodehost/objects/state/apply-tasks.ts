@@ -38,7 +38,7 @@ import type {
   TaskChange,
 } from "./formats/task-changes.js";
 import type { ChangeLog } from "./stores/change-log.js";
-import type { GivenUpEffect, GivenUpEffects } from "./stores/given-up-effects.js";
+import { type GivenUpEffect, type GivenUpEffects, Revival } from "./stores/given-up-effects.js";
 import type { Outbox } from "./stores/outbox.js";
 import type { ShardData } from "./stores/shard-data.js";
 import { type TaskStore, taskSizeBytes } from "./stores/task-store.js";
@@ -236,8 +236,8 @@ export function canRunAgain(
 
 /** Applies the entry `revive` (given-up-effects.ts). A task that cannot run again stays in the list. */
 export function applyRevive(parts: TaskApplyContext, r: ValueReader): void {
-  const [ids, counts] = [r.items(() => r.varint()), r.items(() => ({ type: r.text(), name: r.text() }))];
-  for (const id of ids) {
+  const { tasks, counts } = Revival.read(r);
+  for (const { id } of tasks) {
     const work = parts.givenUp.get(id);
     if (work?.refused === undefined || !canRunAgain(parts, work)) continue;
     parts.givenUp.remove(id);

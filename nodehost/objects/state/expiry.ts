@@ -4,10 +4,12 @@
  *
  *   fireNamed  varint time; varint count, each a varint incarnation id (stored-object.ts) and the text name of a timer
  */
+
 import type { Message } from "../../../shared/objects/message.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
-import { beginEntry, EntryKind } from "./formats/entry.js";
+import { list, record, text, varint } from "./formats/codecs.js";
+import { EntryKind, encodeEntry } from "./formats/entry.js";
 import type { StoredObject } from "./formats/stored-object.js";
 import { EXPIRY_TIMER_LABEL, TaskKind } from "./formats/task.js";
 import { isPausedAfterRestore } from "./shard-state.js";
@@ -55,11 +57,11 @@ export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined,
   return expiry === undefined || expiry.dueMs > now || isPausedAfterRestore(machine) ? undefined : expiry;
 }
 
+const FireNamed = record({ timeMs: varint, timers: list(record({ incarnation: varint, label: text })) });
+
 /** Builds the log entry that turns these timers into tasks, if they are due at `timeMs`. */
 export function encodeFireNamedTimersEntry(timeMs: number, timers: readonly TimerRef[]): Uint8Array {
-  const w = beginEntry(EntryKind.FireNamed).varint(timeMs).varint(timers.length);
-  for (const { incarnation, label } of timers) w.varint(incarnation).text(label);
-  return w.finish();
+  return encodeEntry(EntryKind.FireNamed, FireNamed, { timeMs, timers });
 }
 
 /**
@@ -67,10 +69,9 @@ export function encodeFireNamedTimersEntry(timeMs: number, timers: readonly Time
  * malformed, it throws MalformedError before it changes anything.
  */
 export function applyFireNamedTimers({ data, tasks }: TaskApplyContext, r: ValueReader): void {
-  const timeMs = r.varint();
-  const names = r.items(() => ({ incarnation: r.varint(), label: r.text() }));
+  const { timeMs, timers } = FireNamed.read(r);
   r.end();
-  for (const { incarnation, label } of names) {
+  for (const { incarnation, label } of timers) {
     const timer = data.timers.get(incarnation, label);
     if (timer === undefined || timer.dueMs > timeMs) continue;
     const { type, key, name, args, provenance, dueMs } = timer;

@@ -53,12 +53,12 @@ import {
   type TaskApplyContext,
 } from "./apply-tasks.js";
 import { applyFireNamedTimers } from "./expiry.js";
+import { texts } from "./formats/codecs.js";
 import {
+  LegacyIndexBuildPage,
   readIndexBuildPage,
   readIndexDeclareEntry,
-  readLegacyIndexBuildPage,
-  readStagedRowsPart,
-  readStringList,
+  StagedRowsPart,
 } from "./formats/data-changes.js";
 import {
   EntryKind,
@@ -66,11 +66,11 @@ import {
   OUTCOME_ENTRY_KINDS,
   readEntryKind,
   readFeatureLevelEntry,
-  readTypeVersions,
-  type TypeVersions,
+  TaskRepair,
+  TypeVersions,
   type VersionAnnouncement,
 } from "./formats/entry.js";
-import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./formats/holds.js";
+import { activeBackupHold, applyBackupHold, BackupHold, type BackupHolds } from "./formats/holds.js";
 import {
   type DecodedOutcome,
   isNoOpOrRemovalOutcome,
@@ -99,8 +99,8 @@ import {
 } from "./formats/split.js";
 import { readChanges } from "./formats/state-changes.js";
 import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./formats/stored-object.js";
-import { isEffectOrResult, readTaskResult, TaskKind } from "./formats/task.js";
-import { type EventLoopStall, readEffectAttemptBatch, readGiveUpCause } from "./formats/task-changes.js";
+import { isEffectOrResult, TaskKind } from "./formats/task.js";
+import { type EventLoopStall, GiveUpCause, readEffectAttemptBatch } from "./formats/task-changes.js";
 import { isPausedAfterRestore, shardLifecycleStateOf } from "./shard-state.js";
 import {
   type BulkSnapshotFrameReaders,
@@ -115,7 +115,7 @@ import {
   writeSnapshotHead,
 } from "./snapshot.js";
 import { CHANGE_LOG_PREFIX, ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./stores/change-log.js";
-import { GivenUpEffects, writeGivenUpEffect } from "./stores/given-up-effects.js";
+import { GivenUpEffects, TaskIds, writeGivenUpEffect } from "./stores/given-up-effects.js";
 import { Outbox } from "./stores/outbox.js";
 import { KEY_ORDER_ROW_PREFIX, KEY_ROW_PREFIX } from "./stores/remembered-keys.js";
 import {
@@ -462,9 +462,9 @@ export abstract class BaseObjectMachine {
     Revive: { needs: "refusedTasks", isUpkeep: true, apply: (m, r) => applyRevive(m.#taskState(), r) },
     ForgetKeys: { needs: "rememberedKeys", isUpkeep: true, apply: (m, r) => m.#data.keys.forget(r.varint()) },
 
-    Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStagedRowsPart(r)) },
-    Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readStringList(r)) },
-    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readLegacyIndexBuildPage(r)) },
+    Stage: { needs: "collections", apply: (m, r) => m.#data.stage(StagedRowsPart.read(r)) },
+    Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(texts.read(r)) },
+    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(LegacyIndexBuildPage.read(r)) },
     Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r, kind) => m.#declare(r, kind) },
     IndexPage: { needs: "indexVersions", apply: (m, r, kind) => m.#data.indexSets.fill(readIndexBuildPage(r, kind)) },
     IndexCode: { needs: "indexScans", isUpkeep: true, apply: (m, r, kind) => m.#declare(r, kind) },
@@ -543,7 +543,7 @@ export abstract class BaseObjectMachine {
   }
 
   #replace(r: ValueReader): Result {
-    const [failure, outcomes] = [readGiveUpCause(r), new ValueReader(r.blob())];
+    const [failure, outcomes] = [GiveUpCause.read(r), new ValueReader(r.blob())];
     const kind = readEntryKind(outcomes);
     if (!OUTCOME_ENTRY_KINDS.includes(kind)) return MALFORMED;
     return this.#applyOutcomes(outcomes, kind, (outcome, reader, end) => {
@@ -605,15 +605,16 @@ export abstract class BaseObjectMachine {
   }
 
   #hold(r: ValueReader): void {
-    this.#holds = applyBackupHold(this.#holds, readBackupHold(r));
+    this.#holds = applyBackupHold(this.#holds, BackupHold.read(r));
   }
 
   #repair(r: ValueReader): Result {
-    return { value: applyTaskRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
+    const { tasks, removed } = TaskRepair.read(r);
+    return { value: applyTaskRepair(this.#taskState(), tasks, removed) };
   }
 
   #forget(r: ValueReader): void {
-    for (const id of r.items(() => r.varint())) this.#givenUp.remove(id);
+    for (const { id } of TaskIds.read(r)) this.#givenUp.remove(id);
   }
 
   #declare(r: ValueReader, kind: number): void {
@@ -689,7 +690,7 @@ export abstract class BaseObjectMachine {
   }
 
   #announce(r: ValueReader): void {
-    const [replicaId, versions] = [r.varint(), readTypeVersions(r)];
+    const [replicaId, versions] = [r.varint(), TypeVersions.read(r)];
     if (versions.size === 0) this.#announced.delete(replicaId);
     else this.#announced.set(replicaId, { index: this.#index, versions });
     this.listener?.onVersions();
@@ -1013,10 +1014,6 @@ export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateM
     });
     objects.endLoading();
   }
-}
-
-function readNamed(r: ValueReader): Pick<StoredObject, "type" | "key"> {
-  return { type: r.text(), key: r.text() };
 }
 
 function readState(

@@ -39,21 +39,13 @@ import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { type TableEntry, type TableView, writeEntryFrame } from "../table/port.js";
 import type { TableCache } from "../table/table-cache.js";
-import {
-  FEATURE_LEVEL_3,
-  INITIAL_FEATURE_LEVEL,
-  readTypeVersions,
-  readVersionAnnouncements,
-  type TypeVersions,
-  type VersionAnnouncements,
-  writeTypeVersions,
-  writeVersionAnnouncements,
-} from "./formats/entry.js";
-import { type BackupHolds, readBackupHold, writeBackupHold } from "./formats/holds.js";
+import { type Infer, list, map, record, varint } from "./formats/codecs.js";
+import { FEATURE_LEVEL_3, INITIAL_FEATURE_LEVEL, TypeVersions, VersionAnnouncements } from "./formats/entry.js";
+import { BackupHold } from "./formats/holds.js";
 import { type SentMessage, writeSentMessage } from "./formats/sent-message.js";
 import { NO_SHAPES, readShapes, type ShardShapes, writeShapes } from "./formats/shapes.js";
 import { NEVER_SPLIT, readSplitState, type SplitState, writeSplitState } from "./formats/split.js";
-import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./stores/change-log.js";
+import { ChangeLogHead } from "./stores/change-log.js";
 import { type GivenUpEffect, writeGivenUpEffect } from "./stores/given-up-effects.js";
 import { type ClientAnswersSnapshot, writeClientAnswers } from "./stores/stored-answers.js";
 import { type Task, writeTask } from "./stores/task-store.js";
@@ -77,20 +69,23 @@ export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
 /** A frame of length 0. It ends a section whose number of frames is `UNKNOWN_FRAME_COUNT`. */
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
-/** The head of a snapshot, which is its first frame: the counters and other small fields of a shard's state. */
-export interface SnapshotHead {
-  readonly index: number;
-  readonly timeMs: number;
-  readonly lastTaskId: number;
-  readonly lastNumber: number;
+/** The fields with which the head begins in every format. */
+const HeadStart = record({
+  index: varint,
+  timeMs: varint,
+  lastTaskId: varint,
+  lastNumber: varint,
   /** For each sending shard, the number of the last message that was accepted from it. */
-  readonly received: ReadonlyMap<number, number>;
+  received: map(varint, varint),
   /** For each object type, the highest version that has written a state. */
-  readonly written: TypeVersions;
-  readonly announced: VersionAnnouncements;
-  readonly level: number;
-  readonly holds: BackupHolds;
-  readonly suspects: ReadonlyMap<number, number>;
+  written: TypeVersions,
+  announced: VersionAnnouncements,
+});
+/** The fields that follow from format 2 on. */
+const HeadSince2 = record({ level: varint, holds: list(BackupHold), suspects: map(varint, varint) });
+
+/** The head of a snapshot, which is its first frame: the counters and other small fields of a shard's state. */
+export interface SnapshotHead extends Infer<typeof HeadStart>, Infer<typeof HeadSince2> {
   readonly split: SplitState;
   readonly shapes: ShardShapes;
   readonly changeLog?: ChangeLogHead | undefined;
@@ -163,25 +158,14 @@ export function snapshotFormatVersionOf(head: SnapshotHeadWithCounts): number {
 }
 
 export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts): ValueWriter {
-  w.u8(snapshotFormatVersionOf(view))
-    .varint(view.index)
-    .varint(view.timeMs)
-    .varint(view.lastTaskId)
-    .varint(view.lastNumber);
-  w.varint(view.received.size);
-  for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
-  writeVersionAnnouncements(writeTypeVersions(w, view.written), view.announced);
-  if (snapshotFormatVersionOf(view) > 1) {
-    w.varint(view.level).varint(view.holds.length);
-    for (const hold of view.holds) writeBackupHold(w, hold);
-    w.varint(view.suspects.size);
-    for (const [taskId, processId] of view.suspects) w.varint(taskId).varint(processId);
-  }
+  const version = snapshotFormatVersionOf(view);
+  HeadStart.write(w.u8(version), view);
+  if (version > 1) HeadSince2.write(w, view);
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
-  if (snapshotFormatVersionOf(view) > 2) w.varint(view.rows.length);
-  if (snapshotFormatVersionOf(view) > 3) w.varint(view.givenUp.length);
-  if (snapshotFormatVersionOf(view) > 6) writeShapes(w, view.shapes).u8(Number(view.changeLog !== undefined));
-  if (view.changeLog !== undefined) writeChangeLogHead(w, view.changeLog);
+  if (version > 2) w.varint(view.rows.length);
+  if (version > 3) w.varint(view.givenUp.length);
+  if (version > 6) writeShapes(w, view.shapes).u8(Number(view.changeLog !== undefined));
+  if (view.changeLog !== undefined) ChangeLogHead.write(w, view.changeLog);
   return view.split.splitId > 0 ? writeSplitState(w, view.split) : w;
 }
 
@@ -190,16 +174,8 @@ export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
   const version = r.u8();
   if (version < 1 || version > 8) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
-    index: r.varint(),
-    timeMs: r.varint(),
-    lastTaskId: r.varint(),
-    lastNumber: r.varint(),
-    received: new Map(r.items(() => [r.varint(), r.varint()])),
-    written: readTypeVersions(r),
-    announced: readVersionAnnouncements(r),
-    level: version > 1 ? r.varint() : INITIAL_FEATURE_LEVEL,
-    holds: version > 1 ? r.items(readBackupHold) : [],
-    suspects: new Map(version > 1 ? r.items(() => [r.varint(), r.varint()]) : []),
+    ...HeadStart.read(r),
+    ...(version > 1 ? HeadSince2.read(r) : { level: INITIAL_FEATURE_LEVEL, holds: [], suspects: new Map() }),
     objects: { length: r.varint() },
     answers: { length: r.varint() },
     tasks: { length: r.varint() },
@@ -207,7 +183,7 @@ export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
     rows: { length: version > 2 ? r.varint() : 0 },
     givenUp: { length: version > 3 ? r.varint() : 0 },
     shapes: version > 6 ? readShapes(r) : NO_SHAPES,
-    ...((version > 6 ? r.u8() === 1 : version > 5) && { changeLog: readChangeLogHead(r) }),
+    ...((version > 6 ? r.u8() === 1 : version > 5) && { changeLog: ChangeLogHead.read(r) }),
     split: version === 5 || (version > 5 && !r.isAtEnd) ? readSplitState(r) : NEVER_SPLIT,
   };
 }

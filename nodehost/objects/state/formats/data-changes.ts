@@ -32,8 +32,10 @@
  *   indexScan   varint number of the scan, varint number of objects that the page covers; the fields of `indexPage`,
  *               with only those objects whose values differ from the stored ones
  */
+
 import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
-import { beginEntry, EntryKind } from "./entry.js";
+import { type Infer, list, orUndefined, record, text, texts, varint } from "./codecs.js";
+import { beginEntry, EntryKind, encodeEntry } from "./entry.js";
 import { bytesOfRow } from "./stored-object.js";
 
 /**
@@ -92,23 +94,26 @@ export function isIndexFailure(value: string | undefined): boolean {
   return value?.[0] === INDEX_FAILURE_MARKER || value?.[0] === INDEX_BLOCKER_MARKER;
 }
 
-/**
- * The content of an `indexPage` or `indexScan` entry: the index values of a page of objects, for some of a type's indexes. Such
- * entries exist from feature level 4 on.
- */
-export interface IndexBuildPage {
-  readonly type: string;
+const IndexPage = record({
+  type: text,
   /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
-  readonly starts: readonly string[];
+  starts: texts,
   /**
-   * The key range by which this page advances the index build. Absent if the build is already past the objects of this
-   * page, as when the page retries objects whose index values could not be calculated.
+   * The key range by which this page advances the index build. Undefined if the build is already past the objects of
+   * this page, as when the page retries objects whose index values could not be calculated.
    */
-  readonly step?: Pick<LegacyIndexBuildPage, "from" | "next"> | undefined;
-  readonly objects: readonly Omit<IndexBuildObject, "error">[];
-  /** Only in an `indexScan` entry: the `IndexSet.scan` that it advances, and how many objects it has looked at. */
-  readonly scan?: { readonly number: number; readonly seen: number } | undefined;
-}
+  step: orUndefined(record({ from: text, next: text })),
+  /** The index values that an index build has computed for each object, at this revision. */
+  objects: list(record({ key: text, revision: varint, values: texts })),
+});
+/** The `IndexSet.scan` that an `indexScan` entry advances, and how many objects it has looked at. */
+const IndexScan = record({ number: varint, seen: varint });
+
+/**
+ * The content of an `indexPage` or `indexScan` entry: the index values of a page of objects, for some of a type's
+ * indexes. Such entries exist from feature level 4 on.
+ */
+export type IndexBuildPage = Infer<typeof IndexPage> & { readonly scan?: Infer<typeof IndexScan> | undefined };
 
 /** The index values of one object, in the order of `names`. */
 export interface ObjectIndexValues extends IndexDeclaration {
@@ -128,37 +133,33 @@ export interface CollectionAndIndexChanges {
   readonly indexed: ObjectIndexValues | undefined;
 }
 
-/** The index values that an index build has computed for one object, at this revision. */
-export interface IndexBuildObject {
-  readonly key: string;
-  readonly revision: number;
-  /** The reason why the index values could not be calculated, or "" if they could. */
-  readonly error: string;
-  readonly values: readonly string[];
-}
-
 /**
  * The content of a `fill` entry: the index values of a page of objects, for all indexes of a type. Only feature level 3
  * uses this entry; later levels use `IndexPage`.
  */
-export interface LegacyIndexBuildPage extends IndexDeclaration {
-  readonly type: string;
-  readonly id: number;
-  readonly from: string;
-  readonly next: string;
-  readonly objects: readonly IndexBuildObject[];
-}
+export const LegacyIndexBuildPage = record({
+  type: text,
+  version: varint,
+  names: texts,
+  id: varint,
+  from: text,
+  next: text,
+  /** `error` is the reason why an object's index values could not be calculated, or "" if they could. */
+  objects: list(record({ key: text, revision: varint, error: text, values: texts })),
+});
+export type LegacyIndexBuildPage = Infer<typeof LegacyIndexBuildPage>;
+
+const Rows = list<RowChange>({
+  write: (w, [key, value]) => w.text(key).blob(bytesOfRow(value)),
+  read: (r) => [r.text(), r.latin1()],
+});
 
 /**
  * The content of a `stage` entry: one part of an imported object's rows. An import uploads the rows of a large
  * collection before it writes the object.
  */
-export interface StagedRowsPart {
-  readonly timeMs: number;
-  readonly id: string;
-  readonly part: number;
-  readonly rows: readonly RowChange[];
-}
+export const StagedRowsPart = record({ timeMs: varint, id: text, part: varint, rows: Rows });
+export type StagedRowsPart = Infer<typeof StagedRowsPart>;
 
 const Flag = { Reset: 1, Versions: 2, Code: 4 } as const;
 const NO_DATA: CollectionAndIndexChanges = { isReset: false, collections: [], indexed: undefined };
@@ -173,7 +174,7 @@ export function writeCollectionAndIndexChanges(
   w.u8((isReset ? Flag.Reset : 0) | flags).varint(collections.length);
   for (const { name, isCleared, last, staged, rows } of collections) {
     w.text(name).u8(Number(isCleared)).varint(last);
-    writeRows(w.text(staged?.id ?? "").varint(staged?.parts ?? 0), rows);
+    Rows.write(w.text(staged?.id ?? "").varint(staged?.parts ?? 0), rows);
   }
   w.varint(version).varint(names.length);
   for (const [at, name] of names.entries()) w.text(name).text(values[at] ?? "");
@@ -200,38 +201,7 @@ export function readCollectionAndIndexChanges(r: ValueReader): CollectionAndInde
 
 function readCollection(r: ValueReader): CollectionChange {
   const [name, isCleared, last, id, parts] = [r.text(), r.u8() === 1, r.varint(), r.text(), r.varint()];
-  return { name, isCleared, last, staged: id === "" ? undefined : { id, parts }, rows: r.items(readRow) };
-}
-
-function writeRows(w: ValueWriter, rows: readonly RowChange[]): ValueWriter {
-  w.varint(rows.length);
-  for (const [key, value] of rows) w.text(key).blob(bytesOfRow(value));
-  return w;
-}
-
-function readRow(r: ValueReader): RowChange {
-  return [r.text(), r.latin1()];
-}
-
-export function writeStringList(w: ValueWriter, texts: readonly string[]): ValueWriter {
-  w.varint(texts.length);
-  for (const text of texts) w.text(text);
-  return w;
-}
-
-export function readStringList(r: ValueReader): string[] {
-  return r.items(() => r.text());
-}
-
-export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
-  const head = { type: r.text(), version: r.varint(), names: readStringList(r), id: r.varint(), from: r.text() };
-  const object = (): IndexBuildObject => ({
-    key: r.text(),
-    revision: r.varint(),
-    error: r.text(),
-    values: readStringList(r),
-  });
-  return { ...head, next: r.text(), objects: r.items(object) };
+  return { name, isCleared, last, staged: id === "" ? undefined : { id, parts }, rows: Rows.read(r) };
 }
 
 /** Builds the log entry that declares the indexes of a type. */
@@ -255,27 +225,17 @@ export function readIndexDeclareEntry(r: ValueReader, kind: number): IndexDeclar
 }
 
 /** Builds the log entry with the index values of one page of objects. */
-export function encodeIndexBuildEntry({ type, starts, step, objects, scan }: IndexBuildPage): Uint8Array {
-  const w = beginEntry(scan === undefined ? EntryKind.IndexPage : EntryKind.IndexScan);
-  if (scan !== undefined) w.varint(scan.number).varint(scan.seen);
-  writeStringList(w.text(type), starts).u8(Number(step !== undefined));
-  if (step !== undefined) w.text(step.from).text(step.next);
-  w.varint(objects.length);
-  for (const { key, revision, values } of objects) writeStringList(w.text(key).varint(revision), values);
-  return w.finish();
+export function encodeIndexBuildEntry(page: IndexBuildPage): Uint8Array {
+  const w =
+    page.scan === undefined
+      ? beginEntry(EntryKind.IndexPage)
+      : IndexScan.write(beginEntry(EntryKind.IndexScan), page.scan);
+  return IndexPage.write(w, page).finish();
 }
 
 export function readIndexBuildPage(r: ValueReader, kind: number): IndexBuildPage {
-  const scan = kind === EntryKind.IndexScan ? { number: r.varint(), seen: r.varint() } : undefined;
-  const [type, starts] = [r.text(), readStringList(r)];
-  const step = r.u8() === 1 ? { from: r.text(), next: r.text() } : undefined;
-  return {
-    type,
-    starts,
-    step,
-    scan,
-    objects: r.items(() => ({ key: r.text(), revision: r.varint(), values: readStringList(r) })),
-  };
+  const scan = kind === EntryKind.IndexScan ? IndexScan.read(r) : undefined;
+  return { ...IndexPage.read(r), scan };
 }
 
 /** Builds the entry that counts the next page of a type's objects by version (version-counts.ts). */
@@ -284,12 +244,8 @@ export function encodeRecountVersionsEntry(type: string): Uint8Array {
 }
 
 /** Builds the log entry that uploads one part of an imported object's rows, before the object itself is written. */
-export function encodeStageRowsEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
-  return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
-}
-
-export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
-  return { timeMs: r.varint(), id: r.text(), part: r.varint(), rows: r.items(readRow) };
+export function encodeStageRowsEntry(part: StagedRowsPart): Uint8Array {
+  return encodeEntry(EntryKind.Stage, StagedRowsPart, part);
 }
 
 /**
@@ -297,5 +253,5 @@ export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
  * before their object. The entry also removes some of the rows that nothing refers to anymore.
  */
 export function encodeSweepRowsEntry(stagedIds: readonly string[]): Uint8Array {
-  return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();
+  return encodeEntry(EntryKind.Sweep, texts, stagedIds);
 }

@@ -44,13 +44,13 @@
  *   fingerprints (50) notes what readers of the change feed have got from `migrate`: feed-fingerprints.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
+
 import { MalformedError } from "../../../../shared/codec/bytes.js";
-import type { Message } from "../../../../shared/objects/message.js";
 import { type ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
 import { REQUIRED_FEATURE_LEVELS } from "../../../../shared/types/features.js";
-import { type BackupHold, writeBackupHold } from "./holds.js";
+import { type Infer, list, map, record, text, type ValueCodec, varint } from "./codecs.js";
+import { BackupHold } from "./holds.js";
 import { type SentMessage, writeSentMessage } from "./sent-message.js";
-import type { TaskResult } from "./task.js";
 import { isLegacyMessage, writeEnvelope } from "./task.js";
 
 const VERSION = 1;
@@ -114,21 +114,32 @@ export const FEATURE_LEVEL_3: number = REQUIRED_FEATURE_LEVELS.objectsOf03;
 export const FEATURE_LEVEL_4: number = REQUIRED_FEATURE_LEVELS.commandsOf04;
 
 /** A version for each object type, by type name. */
-export type TypeVersions = ReadonlyMap<string, number>;
+export const TypeVersions = map(text, varint);
+export type TypeVersions = Infer<typeof TypeVersions>;
 
 /** The object type versions that one replica's code has, as that replica has announced them in the log. */
-export interface VersionAnnouncement {
+const VersionAnnouncement = record({
   /** The log index of the latest entry that announced `versions`. */
-  readonly index: number;
-  readonly versions: TypeVersions;
-}
+  index: varint,
+  versions: TypeVersions,
+});
+export type VersionAnnouncement = Infer<typeof VersionAnnouncement>;
 
 /** The latest announcement of each replica, by replica id. */
-export type VersionAnnouncements = ReadonlyMap<number, VersionAnnouncement>;
+export const VersionAnnouncements = map(varint, VersionAnnouncement);
+export type VersionAnnouncements = Infer<typeof VersionAnnouncements>;
+
+/** Objects by their types and keys. */
+export const ObjectNames = list(record({ type: text, key: text }));
 
 /** Returns a writer that already has the header of an entry of this kind. `bytes` is the entry's expected size. */
 export function beginEntry(kind: number, bytes?: number): ValueWriter {
   return new ValueWriter(Number.POSITIVE_INFINITY, bytes).u8(VERSION).u8(kind);
+}
+
+/** Builds an entry of this kind, whose content is `value`. */
+export function encodeEntry<T>(kind: number, codec: ValueCodec<T>, value: T): Uint8Array {
+  return codec.write(beginEntry(kind), value).finish();
 }
 
 /** Reads the header of an entry and returns its kind. Throws MalformedError. */
@@ -159,7 +170,7 @@ export function encodeMessagesDeliveredEntry(messages: readonly SentMessage[]): 
 
 /** Builds the log entry that announces a replica's object type versions. An empty map withdraws the announcement. */
 export function encodeVersionAnnouncementEntry(replicaId: number, versions: TypeVersions): Uint8Array {
-  return writeTypeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
+  return TypeVersions.write(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
 }
 
 /** Builds the log entry that raises the shard's feature level. */
@@ -175,7 +186,7 @@ export function readFeatureLevelEntry(r: ValueReader): number {
 
 /** Builds the log entry that begins or ends a backup hold (holds.ts). */
 export function encodeBackupHoldEntry(hold: BackupHold): Uint8Array {
-  return writeBackupHold(beginEntry(EntryKind.Hold), hold).finish();
+  return encodeEntry(EntryKind.Hold, BackupHold, hold);
 }
 
 /**
@@ -193,37 +204,14 @@ export function encodeTaskCrashEntry(taskId: number, processId: number): Uint8Ar
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }
 
+/** The content of a `repair` entry: the results of tasks, as in an outcome, and the objects to remove. */
+export const TaskRepair = record({
+  tasks: list(record({ id: varint, retryMs: varint, error: text })),
+  removed: ObjectNames,
+});
+type TaskRepair = Infer<typeof TaskRepair>;
+
 /** Builds the log entry that retries, stops or drops tasks, and removes objects (`applyTaskRepair`). */
-export function encodeTaskRepairEntry(
-  tasks: readonly TaskResult[],
-  removed: readonly Pick<Message, "type" | "key">[],
-): Uint8Array {
-  const w = beginEntry(EntryKind.Repair).varint(tasks.length);
-  for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
-  w.varint(removed.length);
-  for (const { type, key } of removed) w.text(type).text(key);
-  return w.finish();
-}
-
-export function writeTypeVersions(w: ValueWriter, versions: TypeVersions): ValueWriter {
-  w.varint(versions.size);
-  for (const [type, version] of versions) w.text(type).varint(version);
-  return w;
-}
-
-export function writeVersionAnnouncements(w: ValueWriter, announced: VersionAnnouncements): ValueWriter {
-  w.varint(announced.size);
-  for (const [replicaId, { index, versions }] of announced)
-    writeTypeVersions(w.varint(replicaId).varint(index), versions);
-  return w;
-}
-
-/** Decodes the latest announcement of each replica: the object type versions that the replica's code has. */
-export function readVersionAnnouncements(r: ValueReader): VersionAnnouncements {
-  return new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readTypeVersions(r) }]));
-}
-
-/** Decodes the version of each object type, by type name, as `writeTypeVersions` has encoded them. */
-export function readTypeVersions(r: ValueReader): Map<string, number> {
-  return new Map(r.items(() => [r.text(), r.varint()]));
+export function encodeTaskRepairEntry(tasks: TaskRepair["tasks"], removed: TaskRepair["removed"]): Uint8Array {
+  return encodeEntry(EntryKind.Repair, TaskRepair, { tasks, removed });
 }

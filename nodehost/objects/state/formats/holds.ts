@@ -6,7 +6,7 @@
  * Invariant: a hold is `Released` only if the shard refused every delivery between the hold's beginning and its
  * release. Ended holds are remembered, so that a retried request neither restarts a hold nor gets a different answer.
  */
-import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
+import { type Infer, record, text, u8, varint } from "./codecs.js";
 
 /**
  * The states of a backup hold. A hold is `Released` only if, between its beginning and its release, the shard refused
@@ -16,12 +16,13 @@ export const BackupHoldState = { Active: 0, Released: 1, Broken: 2 } as const;
 const REMEMBERED = 16;
 
 /** A period during a backup in which a shard refuses messages from other shards. `state` is a `BackupHoldState`. */
-export interface BackupHold {
-  readonly id: string;
+export const BackupHold = record({
+  id: text,
   /** The hold's deadline. From this time on, any replica may end the hold as `Broken`. */
-  readonly untilMs: number;
-  readonly state: number;
-}
+  untilMs: varint,
+  state: u8,
+});
+export type BackupHold = Infer<typeof BackupHold>;
 
 /** The most recent holds, oldest first. Only the last one can be active. */
 export type BackupHolds = readonly BackupHold[];
@@ -43,12 +44,4 @@ export function applyBackupHold(holds: BackupHolds, hold: BackupHold): BackupHol
   if (holds.some(({ id }) => id === hold.id)) return holds;
   const ended = active === undefined ? holds : applyBackupHold(holds, { ...active, state: BackupHoldState.Broken });
   return [...ended, hold].slice(-REMEMBERED);
-}
-
-export function writeBackupHold(w: ValueWriter, { id, untilMs, state }: BackupHold): ValueWriter {
-  return w.text(id).varint(untilMs).u8(state);
-}
-
-export function readBackupHold(r: ValueReader): BackupHold {
-  return { id: r.text(), untilMs: r.varint(), state: r.u8() };
 }

@@ -25,6 +25,7 @@ import {
   type ValueWriter,
 } from "../../../../shared/objects/value.js";
 import { shallowCopy } from "../values/layered.js";
+import { texts } from "./codecs.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { COVERS_NESTED, isNested, lacksField } from "./field-paths.js";
 import type { StoredObject } from "./stored-object.js";
@@ -150,7 +151,7 @@ export function writeShapes(w: ValueWriter, { number, types }: ShardShapes): Val
   w.varint(number).varint(types.size);
   for (const type of types.values()) {
     const { fields, baselines, collections, fieldNames } = type;
-    writeTexts(writeName(w, type, fieldNames ? HAS_FIELD_NAMES : 0), fields).varint(baselines.length);
+    texts.write(writeName(w, type, fieldNames ? HAS_FIELD_NAMES : 0), fields).varint(baselines.length);
     for (const baseline of baselines) writeBaseline(w, baseline);
     for (const names of fieldNames ? [collections, fieldNames] : [collections]) {
       w.varint(names.length);
@@ -165,39 +166,29 @@ export function readShapes(r: ValueReader): ShardShapes {
   const readNames = (): RecordedName[] => r.items(() => readName(r)[0]);
   const types = r.items((): TypeShape => {
     const [name, flags] = readName(r);
-    const type = { ...name, fields: readTexts(r), baselines: r.items(readBaseline), collections: readNames() };
+    const type = { ...name, fields: texts.read(r), baselines: r.items(readBaseline), collections: readNames() };
     return flags & HAS_FIELD_NAMES ? { ...type, fieldNames: readNames() } : type;
   });
   return { number, types: new Map(types.map((type) => [type.name, type])) };
 }
 
 function writeBaseline(w: ValueWriter, { version, fields, hasStep, defaults }: Baseline): void {
-  writeTexts(w.varint(version), fields).u8((hasStep ? HAS_STEP : 0) | (defaults ? HAS_DEFAULTS : 0));
+  texts.write(w.varint(version), fields).u8((hasStep ? HAS_STEP : 0) | (defaults ? HAS_DEFAULTS : 0));
   if (defaults !== undefined) w.blob(defaults);
 }
 
 function readBaseline(r: ValueReader): Baseline {
-  const [version, fields, flags] = [r.varint(), readTexts(r), r.u8()];
+  const [version, fields, flags] = [r.varint(), texts.read(r), r.u8()];
   // The bytes are copied, because the record outlives the buffer of its log entry.
   const defaults = flags & HAS_DEFAULTS ? Uint8Array.from(r.blob()) : undefined;
   return { version, fields, hasStep: (flags & HAS_STEP) !== 0, defaults };
 }
 
 function writeName(w: ValueWriter, { name, isDefined, replaces }: RecordedName, flags = 0): ValueWriter {
-  return writeTexts(w.text(name).u8(flags | (isDefined ? IS_DEFINED : 0)), replaces);
+  return texts.write(w.text(name).u8(flags | (isDefined ? IS_DEFINED : 0)), replaces);
 }
 
 function readName(r: ValueReader): [name: RecordedName, flags: number] {
   const [name, flags] = [r.text(), r.u8()];
-  return [{ name, isDefined: (flags & IS_DEFINED) !== 0, replaces: readTexts(r) }, flags];
-}
-
-function writeTexts(w: ValueWriter, texts: readonly string[]): ValueWriter {
-  w.varint(texts.length);
-  for (const text of texts) w.text(text);
-  return w;
-}
-
-function readTexts(r: ValueReader): string[] {
-  return r.items(() => r.text());
+  return [{ name, isDefined: (flags & IS_DEFINED) !== 0, replaces: texts.read(r) }, flags];
 }

@@ -18,6 +18,7 @@
  * - The split id never decreases, so a late request from an earlier split changes nothing.
  * - A retired shard stays retired.
  */
+
 import { MalformedError } from "../../../../shared/codec/bytes.js";
 import { hashKeyToSlot } from "../../../../shared/codec/slots.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../../shared/objects/operations.js";
@@ -25,14 +26,8 @@ import { areValidChildShards, type ChildShard, type SplitRetireRequest } from ".
 import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import type { Result } from "../../../rsm/state-machine.js";
-import {
-  beginEntry,
-  EntryKind,
-  FEATURE_LEVEL_4,
-  readVersionAnnouncements,
-  type VersionAnnouncements,
-  writeVersionAnnouncements,
-} from "./entry.js";
+import { list, record, u8, varint } from "./codecs.js";
+import { beginEntry, EntryKind, FEATURE_LEVEL_4, VersionAnnouncements } from "./entry.js";
 
 /** The phases of a split. In all phases but `Open`, the shard is frozen. The numbers are stored, so must not change. */
 export const SplitPhase = {
@@ -74,6 +69,17 @@ export interface SplitState {
   readonly sealedLevel: number;
   readonly children: readonly ChildShard[];
 }
+
+const Children = list(record({ shardId: varint, firstSlot: varint }));
+/** The fields of a `SplitState` that every snapshot has. */
+const StoredSplit = record({
+  splitId: varint,
+  phase: u8,
+  shardId: varint,
+  sealedIndex: varint,
+  announced: VersionAnnouncements,
+  children: Children,
+});
 
 export const NEVER_SPLIT: SplitState = {
   splitId: 0,
@@ -122,7 +128,7 @@ export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardI
 export function applySplitEntry(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
-  const children = kind === EntryKind.Retire ? readChildren(r) : [];
+  const children = kind === EntryKind.Retire ? Children.read(r) : [];
   r.end();
   if (split.phase === SplitPhase.Retired || splitId < split.splitId) return split;
   const open = { ...NEVER_SPLIT, splitId };
@@ -180,32 +186,21 @@ export function encodeThawEntry(splitId: number): Uint8Array {
 
 /** Builds the log entry that retires the parent of a split, and hands its objects to the children. */
 export function encodeRetireEntry({ splitId, children }: SplitRetireRequest): Uint8Array {
-  return writeChildren(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
+  return Children.write(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
 }
 
 export function writeSplitState(w: ValueWriter, split: SplitState): ValueWriter {
-  w.varint(split.splitId).u8(split.phase).varint(split.shardId).varint(split.sealedIndex);
-  writeChildren(writeVersionAnnouncements(w, split.announced), split.children);
+  StoredSplit.write(w, split);
   return split.sealedLevel > FEATURE_LEVEL_4 ? w.varint(split.sealedLevel) : w;
 }
 
 /** Reads the split state, which must be the last thing in `r`. */
 export function readSplitState(r: ValueReader): SplitState {
-  const [splitId, phase, shardId, sealedIndex] = [r.varint(), r.u8(), r.varint(), r.varint()];
-  const [announced, children] = [readVersionAnnouncements(r), readChildren(r)];
+  const split = StoredSplit.read(r);
+  const { splitId, phase, children } = split;
   const hasChildren = phase === SplitPhase.Retired ? areValidChildShards(children) : children.length === 0;
   if (splitId === 0 || !hasChildren || phase > SplitPhase.Born)
     throw new MalformedError(`split ${splitId} cannot be in phase ${phase} with ${children.length} children`);
   const sealedLevel = phase === SplitPhase.Sealed && !r.isAtEnd ? r.varint() : FEATURE_LEVEL_4;
-  return { splitId, phase, shardId, sealedIndex, announced, sealedLevel, children };
-}
-
-function writeChildren(w: ValueWriter, children: readonly ChildShard[]): ValueWriter {
-  w.varint(children.length);
-  for (const { shardId, firstSlot } of children) w.varint(shardId).varint(firstSlot);
-  return w;
-}
-
-function readChildren(r: ValueReader): ChildShard[] {
-  return r.items(() => ({ shardId: r.varint(), firstSlot: r.varint() }));
+  return { ...split, sealedLevel };
 }

@@ -17,9 +17,11 @@
  *            - u8 3, varint replica: that replica's attempt is requeued (from feature level 4 on)
  *            - u8 4, failure (given-up-effects.ts): the effect is given up (from feature level 4 on)
  */
+
 import { MalformedError } from "../../../../shared/codec/bytes.js";
 import { DATE_MAX_MS } from "../../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
+import { type Infer, record, text, varint } from "./codecs.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { HAS_PROVENANCE_BIT, readProvenance, type TaskProvenance, writeKindAndProvenance } from "./provenance.js";
 import {
@@ -133,7 +135,7 @@ export function encodeEffectAttemptsEntry({ replicaId, claims, reports, stall }:
     if (completion !== undefined) writeEffectOrAskResult(w.u8(1), completion);
     else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
     else if (requeuedBy !== undefined) w.u8(3).varint(requeuedBy);
-    else if (givenUp !== undefined) writeGiveUpCause(w.u8(4), givenUp);
+    else if (givenUp !== undefined) GiveUpCause.write(w.u8(4), givenUp);
     else w.u8(0);
   }
   if (stall !== undefined) w.varint(stall.ms).varint(stall.untilMs);
@@ -150,24 +152,17 @@ export function readEffectAttemptBatch(r: ValueReader): EffectAttemptBatch {
 function readReport(r: ValueReader): EffectAttemptReport {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
   if (form === 3) return { id, attempt, requeuedBy: r.varint() };
-  if (form === 4) return { id, attempt, givenUp: readGiveUpCause(r) };
+  if (form === 4) return { id, attempt, givenUp: GiveUpCause.read(r) };
   if (form > 4) throw new MalformedError(`unknown form ${form} of a report`);
   const completion = form === 1 ? readEffectOrAskResult(r) : undefined;
   return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
 }
 
 /** Why and when an effect was given up. */
-export interface GiveUpCause {
-  readonly timeMs: number;
+export const GiveUpCause = record({
+  timeMs: varint,
   /** "refused", "replaced", or the code that `failed` would have received. */
-  readonly reason: string;
-  readonly error: string;
-}
-
-export function writeGiveUpCause(w: ValueWriter, { timeMs, reason, error }: GiveUpCause): ValueWriter {
-  return w.varint(timeMs).text(reason).text(error);
-}
-
-export function readGiveUpCause(r: ValueReader): GiveUpCause {
-  return { timeMs: r.varint(), reason: r.text(), error: r.text() };
-}
+  reason: text,
+  error: text,
+});
+export type GiveUpCause = Infer<typeof GiveUpCause>;

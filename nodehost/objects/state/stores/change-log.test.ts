@@ -7,7 +7,7 @@ import { MemoryRowTable } from "../../table/memory-row-table.js";
 import { encodeFeatureLevelEntry } from "../formats/entry.js";
 import { ROW_CODEC, StoredObject } from "../formats/stored-object.js";
 import { ObjectMachine } from "../machine.js";
-import { CHANGE_LOG_PREFIX, ChangeLog, encodeChangeLogSizeEntry, writeChangeLogHead } from "./change-log.js";
+import { CHANGE_LOG_PREFIX, ChangeLog, ChangeLogHead, encodeChangeLogSizeEntry } from "./change-log.js";
 
 const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
@@ -46,5 +46,5 @@ test("the entry, the head and the items have these bytes", () => {
   log.addRemoval(new StoredObject({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs));
   log.endEntry(Buffer.from("123456789"));
   const parts = ["01028008030405", "a6f2d0df0c", "0e", "0000000000", "020174016b00010163"];
-  assert.equal(hexOf(writeChangeLogHead(new ValueWriter(), log.head()).finish()), parts.join(""));
+  assert.equal(hexOf(ChangeLogHead.write(new ValueWriter(), log.head()).finish()), parts.join(""));
 });

@@ -34,7 +34,7 @@ import {
 } from "../../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
 import type { Table } from "../../table/port.js";
-import { readStringList, writeStringList } from "../formats/data-changes.js";
+import { blob, type Infer, record, texts, varint } from "../formats/codecs.js";
 import { beginEntry, EntryKind } from "../formats/entry.js";
 import { type DecodedOutcome, StateChangeKind } from "../formats/outcome.js";
 import { bytesOfRow, latin1Of, type StoredObject } from "../formats/stored-object.js";
@@ -81,22 +81,23 @@ export interface ChangeLogItem extends ObjectName {
 }
 
 /** The part of a change log that is stored in the snapshot header: its settings, offsets and newest items. */
-export interface ChangeLogHead {
+export const ChangeLogHead = record({
   /**
    * Identifies the change log. It differs between the logs of different shards, and changes each time that a log is
    * turned on. The children of a split inherit the id of their parent's log.
    */
-  readonly id: number;
-  readonly bornIndex: number;
-  readonly bytesMax: number;
+  id: varint,
+  bornIndex: varint,
+  bytesMax: varint,
   /** The byte offset from which the log is complete. Older changes may be trimmed. */
-  readonly start: number;
+  start: varint,
   /** The time from which the log is complete. */
-  readonly sinceMs: number;
-  readonly tailStart: number;
-  readonly checksum: number;
-  readonly tail: Uint8Array;
-}
+  sinceMs: varint,
+  tailStart: varint,
+  checksum: varint,
+  tail: blob,
+});
+export type ChangeLogHead = Infer<typeof ChangeLogHead>;
 
 /** The change log of one shard: a record of which objects, rows and timers have changed, for the change feed. */
 export class ChangeLog {
@@ -237,7 +238,7 @@ export class ChangeLog {
     if (!this.#isInEntry) writeChecksum(tail.u8(ChangeLogItemKind.Checksum), this.checksum);
     this.#isInEntry = true;
     tail.u8(kind).text(type).text(key);
-    if (kind !== ChangeLogItemKind.State) writeStringList(tail.text(name), keys);
+    if (kind !== ChangeLogItemKind.State) texts.write(tail.text(name), keys);
     if (tail.length < Math.min(SEGMENT.bytesMax, SEGMENT.shareOfBound * this.bytesMax)) return;
     this.#rows.set(
       CHANGE_LOG_PREFIX,
@@ -292,7 +293,7 @@ function readItem(r: ValueReader, start: number): ChangeLogItem | undefined {
     type,
     key,
     name,
-    keys: kind === ChangeLogItemKind.State ? EMPTY_LIST : readStringList(r),
+    keys: kind === ChangeLogItemKind.State ? EMPTY_LIST : texts.read(r),
     end: start + r.offset,
   };
 }
@@ -311,14 +312,4 @@ export function readChangeLogSizeEntry(r: ValueReader, bornIndex: number): Chang
   r.end();
   const id = crc32(`${bornIndex} ${nonce}`);
   return { id, bornIndex, bytesMax, start: 0, sinceMs, tailStart: 0, checksum: id, tail: new Uint8Array(0) };
-}
-
-export function writeChangeLogHead(w: ValueWriter, head: ChangeLogHead): ValueWriter {
-  w.varint(head.id).varint(head.bornIndex).varint(head.bytesMax).varint(head.start).varint(head.sinceMs);
-  return w.varint(head.tailStart).varint(head.checksum).blob(head.tail);
-}
-
-export function readChangeLogHead(r: ValueReader): ChangeLogHead {
-  const [id, bornIndex, bytesMax, start, sinceMs] = [r.varint(), r.varint(), r.varint(), r.varint(), r.varint()];
-  return { id, bornIndex, bytesMax, start, sinceMs, tailStart: r.varint(), checksum: r.varint(), tail: r.blob() };
 }

@@ -16,7 +16,8 @@ import { crc32 } from "node:zlib";
 import { rangeWithPrefix, successorKey } from "../../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
 import type { Table } from "../../table/port.js";
-import { beginEntry, EntryKind } from "../formats/entry.js";
+import { type Infer, list, record, text, varint } from "../formats/codecs.js";
+import { EntryKind, encodeEntry } from "../formats/entry.js";
 import { bytesOfRow, latin1Of } from "../formats/stored-object.js";
 
 /** The prefix of the fingerprints in the table of rows. */
@@ -32,16 +33,14 @@ export interface FeedItem {
 }
 
 /** Checksums of a stored value with its version, and of what a reader has got for it. */
-export interface Fingerprint {
-  readonly id: string;
-  readonly input: number;
-  readonly output: number;
-}
+const Fingerprint = record({ id: text, input: varint, output: varint });
+export type Fingerprint = Infer<typeof Fingerprint>;
 
 /** A fingerprint as the shard has it. */
-export interface StoredFingerprint extends Fingerprint {
-  readonly epoch: number;
-}
+const StoredFingerprint = record({ id: text, epoch: varint, input: varint, output: varint });
+export type StoredFingerprint = Infer<typeof StoredFingerprint>;
+
+const FingerprintsEntry = record({ type: text, added: list(Fingerprint), removed: list(StoredFingerprint) });
 
 export function fingerprintOf(
   { key, collection, row }: FeedItem,
@@ -65,11 +64,7 @@ export function encodeFingerprintsEntry(
   added: readonly Fingerprint[],
   removed: readonly StoredFingerprint[] = [],
 ): Uint8Array {
-  const w = beginEntry(EntryKind.Fingerprints).text(type).varint(added.length);
-  for (const { id, input, output } of added) w.text(id).varint(input).varint(output);
-  w.varint(removed.length);
-  for (const { id, epoch, input, output } of removed) w.text(id).varint(epoch).varint(input).varint(output);
-  return w.finish();
+  return encodeEntry(EntryKind.Fingerprints, FingerprintsEntry, { type, added, removed });
 }
 
 /** Reads and writes the fingerprints of a shard. */
@@ -105,9 +100,7 @@ export class FeedFingerprints {
   }
 
   apply(r: ValueReader): void {
-    const type = r.text();
-    const added = r.items(() => ({ id: r.text(), input: r.varint(), output: r.varint() }));
-    const removed = r.items(() => readFingerprint(r.text(), r));
+    const { type, added, removed } = FingerprintsEntry.read(r);
     let epoch = this.epochOf(type);
     for (const { id, input, output } of added) {
       const known = this.#get(type, id);
@@ -123,7 +116,7 @@ export class FeedFingerprints {
 
   #get(type: string, id: string): StoredFingerprint | undefined {
     const r = this.#read(`${type} ${id}`);
-    return r && readFingerprint(id, r);
+    return r && { id, epoch: r.varint(), input: r.varint(), output: r.varint() };
   }
 
   #read(key: string): ValueReader | undefined {
@@ -135,8 +128,4 @@ export class FeedFingerprints {
     const w = numbers.reduce((writer, number) => writer.varint(number), new ValueWriter());
     this.#rows.set(FINGERPRINT_ROW_PREFIX, key, latin1Of(w.take()));
   }
-}
-
-function readFingerprint(id: string, r: ValueReader): StoredFingerprint {
-  return { id, epoch: r.varint(), input: r.varint(), output: r.varint() };
 }

@@ -20,11 +20,13 @@
  *   revive   varint count, ids of refused tasks that run again; varint count, each a text type and a text name whose
  *            count of discarded work is reset (overflow-counts.ts)
  */
+
 import { MalformedError } from "../../../../shared/codec/bytes.js";
 import { LIMITS } from "../../../../shared/limits.js";
 import { type Message, readObjectMessage, writeObjectMessage } from "../../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
-import { beginEntry, EntryKind } from "../formats/entry.js";
+import { type Infer, list, record, text, varint } from "../formats/codecs.js";
+import { EntryKind, encodeEntry } from "../formats/entry.js";
 import {
   ALARM_TASK_NAME,
   createPlainMessage,
@@ -35,7 +37,7 @@ import {
   type TaskResult,
   writeTaskKindFields,
 } from "../formats/task.js";
-import { type GiveUpCause, readGiveUpCause, writeGiveUpCause } from "../formats/task-changes.js";
+import { GiveUpCause } from "../formats/task-changes.js";
 import { qualifiedEffectName, type Task, taskSizeBytes } from "./task-store.js";
 
 /** The error of an effect that had not failed when its object expired. It is stored, so it must not change. */
@@ -201,7 +203,7 @@ export class GivenUpEffects {
   /** Adds one effect of a snapshot. */
   restore(r: ValueReader): void {
     const [number, id, message] = [r.varint(), r.varint(), readObjectMessage(r)];
-    const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...readGiveUpCause(r) };
+    const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...GiveUpCause.read(r) };
     this.remove(id);
     this.#put({ ...effect, refused: r.isAtEnd ? undefined : readRefusedTask(r, message) });
   }
@@ -295,25 +297,25 @@ function sizeOf(effect: GivenUpEffect): number {
 
 export function writeGivenUpEffect(w: ValueWriter, effect: GivenUpEffect): ValueWriter {
   writeObjectMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
-  writeGiveUpCause(w, effect);
+  GiveUpCause.write(w, effect);
   return effect.refused === undefined ? w : writeTaskKindFields(w.u8(1), effect.refused);
 }
 
+/** Tasks or effects by their ids. */
+export const TaskIds = list(record({ id: varint }));
+
 /** Builds the log entry that removes these effects from the list of effects that were given up. */
 export function encodeForgetGivenUpEffectsEntry(effects: readonly GivenUpEffect[]): Uint8Array {
-  const w = beginEntry(EntryKind.Forget).varint(effects.length);
-  for (const { id } of effects) w.varint(id);
-  return w.finish();
+  return encodeEntry(EntryKind.Forget, TaskIds, effects);
 }
+
+/** The content of a `revive` entry. */
+export const Revival = record({ tasks: TaskIds, counts: list(record({ type: text, name: text })) });
 
 /** Builds the log entry that runs these refused tasks again, and resets these counts of discarded work. */
 export function encodeReviveEntry(
   tasks: readonly GivenUpEffect[],
-  counts: readonly Pick<Message, "type" | "name">[],
+  counts: Infer<typeof Revival>["counts"],
 ): Uint8Array {
-  const w = beginEntry(EntryKind.Revive).varint(tasks.length);
-  for (const { id } of tasks) w.varint(id);
-  w.varint(counts.length);
-  for (const { type, name } of counts) w.text(type).text(name);
-  return w.finish();
+  return encodeEntry(EntryKind.Revive, Revival, { tasks, counts });
 }
