@@ -3,6 +3,7 @@
  * its objects.
  */
 
+import { splitIntoPages } from "../../../shared/client/objects/record-kinds.js";
 import { decodeTimerFields } from "../../../shared/client/objects/timer-transfer.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Row } from "../../../shared/objects/collection.js";
@@ -244,7 +245,8 @@ function* recordsOf(
 ): Iterable<ObjectRecord> {
   const { type, key, version, state, refs } = stored;
   const decodeRow = (row: SpooledRow) => rowOf(row, stored);
-  const [first = [], ...others] = pagesOf(timers);
+  timers.sort((a, b) => (a.name < b.name ? -1 : 1));
+  const [first = [], ...others] = splitIntoPages(timers, maxEncodedTimerBytes);
   for (const page of others) yield { type, key, ...decodeTimerFields(page) };
   const collections: [string, { last: number; rows: Row[] }][] = [];
   const separateRows: [string, number][] = [];
@@ -293,20 +295,6 @@ async function readTimers(
   };
   if (hasTimers) await readSnapshotSections(payload(), { row });
   return timers;
-}
-
-function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
-  let page: EncodedTimer[] = [];
-  let bytes = 0;
-  for (const timer of timers.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    page.push(timer);
-    bytes += maxEncodedTimerBytes(timer);
-    if (bytes < EXPORT_PAGE_LIMITS.bytes) continue;
-    yield page;
-    page = [];
-    bytes = 0;
-  }
-  if (page.length > 0) yield page;
 }
 
 /** Yields the objects of each chunk. */

@@ -5,8 +5,8 @@
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { splitIntoPages } from "../../../shared/client/objects/record-kinds.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { bytesOfRow } from "../state/formats/stored-object.js";
 
@@ -60,7 +60,7 @@ export class RowSpool {
 
   /** Yields the rows of a collection in pages. Each page is sorted by key. Call it after the last `add`. */
   *pages(id: string): Iterable<SpooledRow[]> {
-    for (const page of pagesOf(this.#rowsOf(id))) yield page.sort(([a], [b]) => (a < b ? -1 : 1));
+    for (const page of splitIntoPages(this.#rowsOf(id), sizeOf)) yield page.sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
   close(): void {
@@ -81,7 +81,7 @@ export class RowSpool {
 
   #spill(): void {
     for (const spooled of this.#held) {
-      for (const page of pagesOf(spooled.rows)) {
+      for (const page of splitIntoPages(spooled.rows, sizeOf)) {
         const w = new ValueWriter().varint(page.length);
         for (const [key, value] of page) w.text(key).blob(bytesOfRow(value));
         const bytes = w.finish();
@@ -126,18 +126,4 @@ function openUnnamed(directory: string): number {
 
 function sizeOf([key, value]: SpooledRow): number {
   return ROW_BYTES + key.length + value.length;
-}
-
-function* pagesOf(rows: Iterable<SpooledRow>): Iterable<SpooledRow[]> {
-  let page: SpooledRow[] = [];
-  let bytes = 0;
-  for (const row of rows) {
-    page.push(row);
-    bytes += sizeOf(row);
-    if (bytes < EXPORT_PAGE_LIMITS.bytes) continue;
-    yield page;
-    page = [];
-    bytes = 0;
-  }
-  if (page.length > 0) yield page;
 }

@@ -3,6 +3,7 @@
  * each imported record, and converts them to changes of the shard's tasks.
  */
 
+import { splitIntoPages } from "../../../shared/client/objects/record-kinds.js";
 import { checkTimerVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -91,13 +92,9 @@ export function readTimerPage(
     if (bytes >= EXPORT_PAGE_LIMITS.bytes) break;
     bytes += maxEncodedTimerBytes(toEncodedTimer(timer, owner));
   }
-  const timers: EncodedTimer[] = [];
-  bytes = 0;
-  for (const timer of all.sort((a, b) => (a.label < b.label ? -1 : 1))) {
-    if (timers.length === limit || bytes >= EXPORT_PAGE_LIMITS.bytes) break;
-    timers.push(toEncodedTimer(timer, owner));
-    bytes += maxEncodedTimerBytes(toEncodedTimer(timer, owner));
-  }
+  all.sort((a, b) => (a.label < b.label ? -1 : 1));
+  const encoded = all.slice(0, limit).map((timer) => toEncodedTimer(timer, owner));
+  const [timers = []] = splitIntoPages(encoded, maxEncodedTimerBytes);
   return { timers, hasMore: timers.length < all.length };
 }
 

@@ -6,8 +6,9 @@
 
 import { copyError, errorDetailOf, isOpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
+import { checkWholeNumber } from "../../objects/collection.js";
 import { checkObjectKey } from "../../objects/define.js";
-import type { ObjectRecord } from "../../objects/operations.js";
+import { EXPORT_PAGE_LIMITS, type ObjectRecord } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 
 /**
@@ -82,12 +83,37 @@ export function formatObjectName({ type, key }: Pick<ObjectRecord, "type" | "key
 }
 
 /**
- * An object's record states how many of its rows or timers precede it in separate records. Returns the error for an
- * import that has found a different number.
+ * Divides rows or timers into pages. A page ends with the item that fills it, so `items` is read no further than the
+ * pages that the caller takes.
  */
-export function rowOrTimerCountMismatchError(what: string, field: string, stated: number, found: number): Error {
-  const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
-  return invalidArgument(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
+export function* splitIntoPages<T>(
+  items: Iterable<T>,
+  bytesOf: (item: T) => number,
+  pageBytes = (): number => EXPORT_PAGE_LIMITS.bytes,
+): Generator<T[]> {
+  let page: T[] = [];
+  let bytes = 0;
+  for (const item of items) {
+    page.push(item);
+    bytes += bytesOf(item);
+    if (bytes < pageBytes()) continue;
+    yield page;
+    page = [];
+    bytes = 0;
+  }
+  if (page.length > 0) yield page;
+}
+
+/**
+ * An object's record states how many of its rows or timers precede it in separate records. Throws if the import has
+ * found a different number. `owner` names the collection or the object.
+ */
+export function checkSeparateCount(kind: "rows" | "timers", owner: string, given: unknown, found: number): void {
+  const field = kind === "rows" ? "separateRows" : "separateTimers";
+  const stated = checkWholeNumber(given, `${field} of ${owner}`);
+  if (stated === found) return;
+  const counts = `the export wrote ${stated} ${kind} of ${owner} in separate lines, but ${found} come before the object`;
+  throw invalidArgument(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
 }
 
 /** The error for rows or timers that are left at the end of the import, because no record of their object followed. */

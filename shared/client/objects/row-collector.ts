@@ -23,11 +23,12 @@ import type { ShardId } from "../../types/ids.js";
 import { checksumOf, DuplicateDetector } from "./duplicate-detector.js";
 import { InFlightPageWindow, RowPagePrefetcher } from "./page-window.js";
 import {
+  checkSeparateCount,
   formatObjectName,
   isNonNullish,
   orphanedRecordsError,
   type RecordWarningHandler,
-  rowOrTimerCountMismatchError,
+  splitIntoPages,
 } from "./record-kinds.js";
 import { decodeTimerFields, exportTimerRecords } from "./timer-transfer.js";
 
@@ -43,7 +44,7 @@ const CONCURRENT_STAGES = 32;
 /**
  * An import can send an object's rows ahead of the object, for example if they exceed one page. It sends them in
  * requests called parts. The target size of a part adapts to the latency, up to this many pages of
- * `EXPORT_PAGE_LIMITS.bytes`. A part is filled until it reaches the target size plus one page (`partsOf`). The largest
+ * `EXPORT_PAGE_LIMITS.bytes`. A part is filled until it reaches the target size plus one page (`#stage`). The largest
  * part still fits into one log entry, even if its last row is 1 MiB in size.
  */
 const PART_PAGES_MAX = 10;
@@ -268,14 +269,19 @@ export class RowCollector {
   }
 
   #gathered({ shardId, type, key }: Target, name: string, place: string): Gathered {
-    const what = formatObjectName({ type, key });
-    const ofObject = this.#ahead.get(what) ?? new Map<string, Gathered>();
-    const gathered = ofObject.get(name) ?? {
-      ...{ shardId, type, key, name, place },
-      ...{ keys: new DuplicateDetector(), checksum: 0, rows: [], bytes: 0, staged: undefined },
-    };
-    this.#ahead.set(what, ofObject.set(name, gathered));
-    return gathered;
+    const ofObject = this.#ahead.getOrInsertComputed(formatObjectName({ type, key }), () => new Map());
+    return ofObject.getOrInsertComputed(name, () => ({
+      shardId,
+      type,
+      key,
+      name,
+      place,
+      keys: new DuplicateDetector(),
+      checksum: 0,
+      rows: [],
+      bytes: 0,
+      staged: undefined,
+    }));
   }
 
   /**
@@ -342,7 +348,11 @@ export class RowCollector {
 
   async #stage(gathered: Gathered): Promise<void> {
     const { shardId, type, key, name: collection } = gathered;
-    for (const { rows, bytes } of partsOf(this.#take(gathered), this.#window)) {
+    // Rows are sent once they fill the window, so they usually exceed it slightly. A part may therefore be one page larger
+    // than the window, which avoids an extra request for that small remainder.
+    const partBytes = (): number => (this.#window.size + 1) * EXPORT_PAGE_LIMITS.bytes;
+    for (const rows of splitIntoPages(this.#take(gathered), maxEncodedRowBytes, partBytes)) {
+      const bytes = rows.reduce((sum, row) => sum + maxEncodedRowBytes(row), 0);
       gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
       const { id, parts: part } = gathered.staged;
       // `isRetired` makes the shard accept the rows even if the definition lacks their collection. Whether such a
@@ -369,28 +379,9 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
   const stated = new Map(Object.entries(separateRows).filter(([, count]) => isNonNullish(count)));
   const found = new Map(separate.map(({ name, keys }) => [name, keys.size]));
   for (const name of new Set([...stated.keys(), ...found.keys()])) {
-    const count = checkWholeNumber(stated.get(name) ?? 0, `separateRows of ${name} of ${what}`);
-    const size = found.get(name) ?? 0;
-    if (count !== size) throw rowOrTimerCountMismatchError(`rows of ${name} of ${what}`, "separateRows", count, size);
+    checkSeparateCount("rows", `${name} of ${what}`, stated.get(name) ?? 0, found.get(name) ?? 0);
   }
   return [...stated.keys()];
-}
-
-/**
- * Divides rows into the parts in which they are sent to the shard ahead of their object. Rows are sent once they fill
- * the window (`window.size` pages), so they usually exceed it slightly. A part may therefore be one page larger than
- * the window, which avoids an extra request for that small remainder.
- */
-function* partsOf(rows: readonly EncodedRow[], window: InFlightPageWindow) {
-  let start = 0;
-  let bytes = 0;
-  for (const [at, row] of rows.entries()) {
-    bytes += maxEncodedRowBytes(row);
-    if (bytes < (window.size + 1) * EXPORT_PAGE_LIMITS.bytes && at < rows.length - 1) continue;
-    yield { rows: rows.slice(start, at + 1), bytes };
-    start = at + 1;
-    bytes = 0;
-  }
 }
 
 function encodeRows(rows: unknown, what: string): EncodedRow[] {

@@ -4,13 +4,12 @@
  */
 import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
-import { checkOptionsObject, checkWholeNumber } from "../../objects/collection.js";
+import { checkOptionsObject } from "../../objects/collection.js";
 import { DATE_MAX_MS } from "../../objects/define.js";
 import {
   type CallShardOperation,
   type EncodedRecord,
   type EncodedTimer,
-  EXPORT_PAGE_LIMITS,
   maxEncodedTimerBytes,
   type ObjectRecord,
   type ObjectTimer,
@@ -20,7 +19,13 @@ import { describeWithoutContent } from "../../objects/order.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf } from "./duplicate-detector.js";
-import { formatObjectName, isNonNullish, orphanedRecordsError, rowOrTimerCountMismatchError } from "./record-kinds.js";
+import {
+  checkSeparateCount,
+  formatObjectName,
+  isNonNullish,
+  orphanedRecordsError,
+  splitIntoPages,
+} from "./record-kinds.js";
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
 
@@ -87,15 +92,11 @@ export class ImportTimerCollector {
     }
     const what = formatObjectName(record);
     const separate = this.#ahead.get(what)?.timers ?? [];
-    const stated = checkWholeNumber(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
-    if (stated !== separate.length)
-      throw rowOrTimerCountMismatchError(`timers of ${what}`, "separateTimers", stated, separate.length);
+    checkSeparateCount("timers", what, record.separateTimers ?? separate.length, separate.length);
     const timers = separate.concat(encodeTimers(record));
     this.#ahead.delete(what);
     let checksum = 0;
     const names = new Set<string>();
-    const pages: EncodedTimer[][] = [];
-    let bytes = Number.POSITIVE_INFINITY;
     for (const timer of timers) {
       if (names.size === names.add(timer.name).size)
         throw invalidArgument(`timer "${timer.name}" of ${what} occurs twice`);
@@ -105,15 +106,9 @@ export class ImportTimerCollector {
       const check = { type: record.type, timers: [timer] };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);
-      if (bytes >= EXPORT_PAGE_LIMITS.bytes) {
-        pages.push([]);
-        bytes = 0;
-      }
-      pages.at(-1)?.push(timer);
-      bytes += maxEncodedTimerBytes(timer);
       checksum = (checksum + checksumOf(timer.name, `${timer.time}`, timer.command, timer.args)) | 0;
     }
-    return { pages, checksum, hasSeparate: separate.length > 0 };
+    return { pages: [...splitIntoPages(timers, maxEncodedTimerBytes)], checksum, hasSeparate: separate.length > 0 };
   }
 
   /**

@@ -539,8 +539,7 @@ class Pass {
     ) {
       await this.#flush(shardId);
     }
-    const page = this.#pages.get(shardId) ?? { entries: [], bytes: 0 };
-    this.#pages.set(shardId, page);
+    const page = this.#pages.getOrInsert(shardId, { entries: [], bytes: 0 });
     page.entries.push(entry);
     page.bytes += bytes;
     if (isAlone) await this.#flush(shardId);
