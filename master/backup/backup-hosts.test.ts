@@ -8,7 +8,12 @@ import { BackupHosts } from "./backup-hosts.js";
 const SHARDS = [1, 2, 3, 4, 5, 6];
 
 function countExports(world: World): number[] {
-  const hosts = new BackupHosts(() => world.view(), {}, new AbortController().signal, REAL_CLIENT_ENV.timers);
+  const hosts = new BackupHosts({
+    view: () => world.view(),
+    access: {},
+    signal: new AbortController().signal,
+    env: REAL_CLIENT_ENV,
+  });
   const chosen = SHARDS.map((shardId) => hosts.present(shardId, []).hostId);
   hosts.close();
   return [1, 2, 3].map((at) => chosen.filter((hostId) => hostId === world.host(at).hostId).length);

@@ -35,6 +35,13 @@ export interface ExportSource {
  */
 export type PinnedExportSource = ExportSource & PinnedShardState;
 
+interface Parts {
+  readonly view: () => PlanView;
+  readonly access: ClientAccess;
+  readonly signal: AbortSignal;
+  readonly env: { readonly timers: Timers };
+}
+
 /** Calls hosts on behalf of a backup. For each call it chooses one of the shard's replicas. */
 export class BackupHosts {
   readonly #view: () => PlanView;
@@ -45,8 +52,8 @@ export class BackupHosts {
   /** The number of shards that each host has been chosen to export. */
   readonly #exportCounts = new Map<HostId, number>();
 
-  constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal, timers: Timers) {
-    this.#timers = timers;
+  constructor({ view, access, signal, env }: Parts) {
+    this.#timers = env.timers;
     this.#view = view;
     this.#access = access;
     this.#signal = signal;
@@ -174,6 +181,10 @@ export class BackupHosts {
       client.close();
       exports.close();
     }
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 
   /**

@@ -68,10 +68,7 @@ export class BackupRunner {
     this.#parts = parts;
     this.#results = new BackupResults(parts.env, parts.store);
     const { env, store } = parts;
-    const connect = (): ReplacementCalls => {
-      const { view, access, signal } = this.#context();
-      return new BackupHosts(view, access, signal, env.timers).replacementPort();
-    };
+    const connect = (): ReplacementCalls => new BackupHosts(this.#context()).replacementPort();
     const db = () => {
       const view = this.#closed.signal.aborted ? undefined : parts.view();
       // Rebuilt masters may have the record of a replacement that was abandoned later.
@@ -181,26 +178,16 @@ export class BackupRunner {
 
   /** Resumes the alarms and messages of these shards of a restored keyspace. */
   async resume(shardIds: readonly ShardId[]): Promise<void> {
-    const { env, view, access, signal } = this.#context();
-    const hosts = new BackupHosts(view, access, signal, env.timers);
-    try {
-      await resumeRestoredShards(env, shardIds, RESUME_MS, (shardId, attempt) =>
-        hosts.resume(shardId, attempt, RESUME_MS / 3),
-      );
-    } finally {
-      hosts.close();
-    }
+    using hosts = new BackupHosts(this.#context());
+    await resumeRestoredShards(this.#parts.env, shardIds, RESUME_MS, (shardId, attempt) =>
+      hosts.resume(shardId, attempt, RESUME_MS / 3),
+    );
   }
 
   /** Asks one of the shard's replicas for a sample of the shard's object keys. */
   async someKeys(shardId: ShardId): Promise<string[]> {
-    const { env, view, access, signal } = this.#context();
-    const hosts = new BackupHosts(view, access, signal, env.timers);
-    try {
-      return await hosts.someKeys(shardId, KEYS_MS);
-    } finally {
-      hosts.close();
-    }
+    using hosts = new BackupHosts(this.#context());
+    return await hosts.someKeys(shardId, KEYS_MS);
   }
 
   /**

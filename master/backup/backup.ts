@@ -119,7 +119,7 @@ const STALE = "exported without a quorum, so it may lack acknowledged writes";
  */
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
   const { id, mastersOnly, target, progress } = job;
-  const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
+  const hosts = new BackupHosts(context);
   const sets = { tried: new Set<ShardId>(), unavailable: new Set<ShardId>() };
   const run: Run = { ...context, ...job, ...sets, hosts, consistent: [], warnings: [], hasWaitedInVain: false };
   const { consistent, warnings } = run;
@@ -173,24 +173,17 @@ export async function backUpReplica(
   target: BackupTarget,
   { shardId, hostId }: { readonly shardId: ShardId; readonly hostId: HostId },
 ): Promise<void> {
-  const { env, view, access, signal, store } = context;
-  const hosts = new BackupHosts(view, access, signal, env.timers);
+  const { env, signal, store } = context;
+  using hosts = new BackupHosts(context);
   const save = async (id: ShardId, source: ExportSource): Promise<BackupEntry> => {
     const index = await saveWhenFree({ env, target, signal }, id, source);
     return { shardId: id, hostId: source.hostId, index, checked: true, error: "" };
   };
-  try {
-    await target.begin({ shards: 2, mastersOnly: false });
-    const entries = [
-      await save(MASTER_SHARD_ID, mastersSource(context)),
-      await save(shardId, hosts.on(shardId, hostId)),
-    ];
-    const warnings = [`it has only shard ${shardId}, as the replica on host ${hostId} had it`];
-    const { deploymentId } = store.view();
-    await target.finish({ deploymentId, mastersOnly: false, failed: 0, entries, consistent: [], warnings });
-  } finally {
-    hosts.close();
-  }
+  await target.begin({ shards: 2, mastersOnly: false });
+  const entries = [await save(MASTER_SHARD_ID, mastersSource(context)), await save(shardId, hosts.on(shardId, hostId))];
+  const warnings = [`it has only shard ${shardId}, as the replica on host ${hostId} had it`];
+  const { deploymentId } = store.view();
+  await target.finish({ deploymentId, mastersOnly: false, failed: 0, entries, consistent: [], warnings });
 }
 
 function isDeleted({ store }: BackupContext, shardId: ShardId): boolean {

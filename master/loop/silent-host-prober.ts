@@ -49,12 +49,7 @@ const ADMIN_WAIT_MS = ASK_MS + RELAY_MS + 1_000;
 interface Question {
   readonly host: HostRecord;
   readonly view: PlanView;
-  readonly ended: PromiseWithEnd;
-}
-
-interface PromiseWithEnd {
-  readonly promise: Promise<void>;
-  readonly end: () => void;
+  readonly ended: PromiseWithResolvers<void>;
 }
 
 /**
@@ -106,15 +101,15 @@ export class SilentHostProber {
     const first = questions.filter(({ host }) => others.has(host.hostId));
     this.#waiting = new Map([...first.map((question) => [question.host.hostId, question] as const), ...others]);
     this.#advance();
-    const late = promiseWithEnd();
-    const timer = this.#options.env.timers.after(ADMIN_WAIT_MS, late.end);
+    const late = Promise.withResolvers<void>();
+    const timer = this.#options.env.timers.after(ADMIN_WAIT_MS, late.resolve);
     await Promise.race([late.promise, Promise.all(questions.map(({ ended }) => ended.promise))]);
     timer.cancel();
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const { ended } of this.#waiting.values()) ended.end();
+    for (const { ended } of this.#waiting.values()) ended.resolve();
     this.#waiting.clear();
     for (const { abort } of this.#open.values()) abort.abort();
   }
@@ -123,7 +118,7 @@ export class SilentHostProber {
     const host = view.db.hosts.get(hostId);
     const known = this.#open.get(hostId) ?? this.#waiting.get(hostId);
     if (known !== undefined || host === undefined || this.#isClosed) return known;
-    const question = { host, view, ended: promiseWithEnd() };
+    const question = { host, view, ended: Promise.withResolvers<void>() };
     this.#waiting.set(hostId, question);
     return question;
   }
@@ -139,7 +134,7 @@ export class SilentHostProber {
         abort.abort();
         this.#open.delete(hostId);
         if (!this.#isClosed) this.#note(hostId, apiProbe);
-        question.ended.end();
+        question.ended.resolve();
         this.#advance();
       });
     }
@@ -207,12 +202,4 @@ export function createApiHostProbe(options: ClientAccess): SilentHostProbeFuncti
     const question = via === undefined ? { apiAddress } : { apiAddress: via.apiAddress, about: hostId };
     return await fetchHostIdentity(access, { ...question, signal });
   };
-}
-
-function promiseWithEnd(): PromiseWithEnd {
-  let end = (): void => {};
-  const promise = new Promise<void>((resolve) => {
-    end = resolve;
-  });
-  return { promise, end };
 }

@@ -13,7 +13,7 @@ import { hostsWithBrokenLinks } from "./repair/lagging.js";
 
 /** Returns the hosts that should not lead because they are slow, each with the reason. */
 export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
-  return new PlanContext(view, view.detector.effectiveMs, 0).slow.hosts;
+  return new PlanContext(view).slow.hosts;
 }
 
 /**
@@ -21,7 +21,7 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
  * maps to those peers. A broken link is listed under only one of its two hosts.
  */
 export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
-  return hostsWithBrokenLinks(new PlanContext(view, view.detector.effectiveMs, 0));
+  return hostsWithBrokenLinks(new PlanContext(view));
 }
 
 /** Hosts that are avoided because adding a replica to them has failed, with the reason. */
@@ -33,7 +33,7 @@ export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, st
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [`shard ${shardId} is not known`];
-  const { facts, status, wantedOperation } = checkShardAndPlanActions(new PlanContext(view, nowMs, 0), shard);
+  const { facts, status, wantedOperation } = checkShardAndPlanActions(new PlanContext(view, nowMs), shard);
   const { name, app, voters, nonVotings, witnesses } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;

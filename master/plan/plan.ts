@@ -53,7 +53,7 @@ export function runPlanningPass(view: PlanView, nowMs: number, seed: number): Pl
 
 /** Plans only the commands that record the hosts' reports about themselves. This function checks no shard. */
 export function planHostRecordUpdates(view: PlanView): PlannedAction[] {
-  return planHostRegistrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
+  return planHostRegistrations(new PlanContext(view)).filter(isWatching);
 }
 
 /**

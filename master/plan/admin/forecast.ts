@@ -169,7 +169,7 @@ const ADMIN_LIMITS = { avoid: "", limited: false, mark: "admin" } as const;
 
 /** Predicts which members would be added, moved and removed if the shard were given this spec. */
 export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): SpecChangeForecast {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   const { shardId, confirmed } = shard;
   const renaming = renameLines(shard.spec.name, spec.name);
   if (confirmed === undefined) return { lines: [...renaming, "after it has been created"], against: "" };
@@ -294,7 +294,7 @@ export function* forecastQuorumLoss(
   nowMs: number,
   hostIds: readonly HostId[],
 ): SteppedComputation<readonly ShardExplanationLine[]> {
-  const ctx = new PlanContext(view, nowMs, 0);
+  const ctx = new PlanContext(view, nowMs);
   const away = new Set(hostIds);
   const lost: ShardExplanationLine[] = [];
   for (const shard of view.db.shards.values()) {

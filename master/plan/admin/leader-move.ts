@@ -33,7 +33,7 @@ export interface AcceptedLeaderTransfer {
  * `requireChangeableShard`, and DL_ERR_UNSAFE if the replica on this host must not lead.
  */
 export function validateLeaderTransfer(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeaderTransfer {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   const facts = requireChangeableShard(ctx, shardId);
   const target = facts.voters.find((m) => m.hostId === hostId);
   if (target === undefined) {

@@ -60,7 +60,7 @@ export function prepareReplicaMove(view: PlanView, moveRequest: ReplicaMoveReque
   const { shardId, from, to, why } = moveRequest;
   const repeated = repeatedMove(view, moveRequest);
   if (repeated !== undefined) return repeated;
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   const facts = requireChangeableShard(ctx, shardId);
   const host = view.db.hosts.get(to);
   if (host === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", to);

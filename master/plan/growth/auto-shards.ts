@@ -85,7 +85,7 @@ interface Wish {
 
 /** The number of shards with which a keyspace begins: one for each host that can lead a shard. */
 export function initialShardCount(view: PlanView, spec: ShardSpec): number {
-  const hosts = hostsFor(new PlanContext(view, view.detector.effectiveMs, 0), spec);
+  const hosts = hostsFor(new PlanContext(view), spec);
   return Math.min(SHARDS_MAX, Math.max(1, hosts.length));
 }
 
@@ -119,7 +119,7 @@ export function createGrowthWait({ name }: KeyspaceRecord, reason: string, obsta
  * that an operator must consent, so they are not split automatically.
  */
 export function countOversizedShards(view: PlanView): number {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   return [...view.db.keyspaces.values()]
     .filter((one) => keyspaceGrowthOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
     .flatMap((keyspace) =>
@@ -132,7 +132,7 @@ export function countOversizedShards(view: PlanView): number {
  * result also covers keyspaces that do not use `--shards auto`.
  */
 export function largeShardWarnings(view: PlanView): { readonly count: number; readonly line: string }[] {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   return [...view.db.keyspaces.values()].flatMap((keyspace) => {
     const { name, spec, isCopy, ranges } = keyspace;
     if (isCopy === true || ranges.length >= SHARDS_MAX) return [];

@@ -60,14 +60,14 @@ export function explainKeyspaceGrowth(view: PlanView, keyspace: KeyspaceRecord):
   if (open?.stage === "aborted") return `operation ${open.splitId} was aborted, and shard ${open.shardId} is thawed`;
   if (open !== undefined) return `operation ${open.splitId} is splitting shard ${open.shardId}`;
   if (keyspace.growth === undefined) return "";
-  const next = nextSplit(contextOf(view), keyspace);
+  const next = nextSplit(new PlanContext(view), keyspace);
   if (next === undefined) return "";
   return "kind" in next ? `${next.text}` : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
 }
 
 /** Plans an operator's request to split one shard in half. Throws an OpError if the split cannot begin. */
 export function planRequestedSplit(view: PlanView, wish: SplitCandidate): AcceptedSplit {
-  return planSplitOrThrow(contextOf(view), wish);
+  return planSplitOrThrow(new PlanContext(view), wish);
 }
 
 /** The predicted effect of growing a keyspace to more shards. */
@@ -87,7 +87,7 @@ export function forecastKeyspaceGrowth(
   keyspace: KeyspaceRecord,
   wanted: number | "auto",
 ): KeyspaceGrowthForecast {
-  const ctx = contextOf(view);
+  const ctx = new PlanContext(view);
   const { name, ranges, spec } = keyspace;
   const obstacle = findKeyspaceSplitObstacle(ctx, keyspace);
   if (wanted === "auto") {
@@ -109,10 +109,6 @@ export function forecastKeyspaceGrowth(
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
   ];
   return { obstacle, lines, against: describeLongSplitPause(longest.shardId, longest.pauseMs) ?? "" };
-}
-
-function contextOf(view: PlanView): PlanContext {
-  return new PlanContext(view, view.detector.effectiveMs, 0);
 }
 
 function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | TextWait | undefined {

@@ -79,7 +79,7 @@ export class PlanContext {
   /** The hosts that are slow, and should not lead shards as long as faster hosts can. */
   readonly slow: SlowHosts;
 
-  constructor(view: PlanView, nowMs: number, seed: number) {
+  constructor(view: PlanView, nowMs = view.detector.effectiveMs, seed = 0) {
     this.view = view;
     this.current = new CurrentReports(view);
     this.capacity = new CapacityTracker(view.reports);

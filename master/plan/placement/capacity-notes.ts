@@ -57,7 +57,7 @@ interface LossForecast {
 }
 
 export function* buildCapacityStatus(view: PlanView, plan: Plan): SteppedComputation<CapacityStatus> {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   const machines = new Set(ctx.hosts.filter(({ hostId }) => view.db.placedCounts.has(hostId)).map(machineOf)).size;
   const loss: LossForecast = { short: new Map(), unplaceable: new Set(), machines };
   const disk = yield* notesOf(ctx, plan, DISK_RESOURCE, loss);

@@ -93,13 +93,11 @@ export class LayoutSearch {
     this.#byId = byId;
     const isInRegion = ({ region }: HostRecord): boolean => spec.region === "" || region === spec.region;
     this.#targets = new Set(targets.filter((host) => isInRegion(host) && !isReservedForOthers(host, rules)));
-    const classes = new Map<string, HostRecord[]>();
-    for (const host of this.#targets) {
+    const classes = Map.groupBy(this.#targets, (host) => {
       const matches = [rules.voters, rules.leader ?? []].map((filters) => matchesHostFilters(host, filters));
       const domains = this.costs.labels.slice(1).map(({ domainOf }) => domainOf(host));
-      const key = JSON.stringify([host.apps.includes(spec.app), matches, domains]);
-      if (classes.get(key)?.push(host) === undefined) classes.set(key, [host]);
-    }
+      return JSON.stringify([host.apps.includes(spec.app), matches, domains]);
+    });
     this.#classes = [...classes.values()];
   }
 

@@ -63,7 +63,7 @@ export interface RestoreInput {
  * - DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN or DL_ERR_NOT_PLACEABLE.
  */
 export function planRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestorePlan {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const ctx = new PlanContext(view);
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone || shard.confirmed === undefined) {
     throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters, deleted, or new`);

@@ -55,10 +55,7 @@ export function compareStateHashes(answers: readonly ReplicaStateHash[]): StateH
 
 /** Groups the answers by hash. The group with the most voters comes first. */
 function groupsOf(answers: readonly ReplicaStateHash[]): ReplicaStateHash[][] {
-  const groups = new Map<string, ReplicaStateHash[]>();
-  for (const answer of answers) {
-    groups.getOrInsert(answer.hash ?? "", []).push(answer);
-  }
+  const groups = Map.groupBy(answers, (answer) => answer.hash ?? "");
   const votes = (group: readonly ReplicaStateHash[]): number => group.filter((a) => a.votes).length;
   return [...groups.values()].sort((a, b) => votes(b) - votes(a) || b.length - a.length);
 }

@@ -108,7 +108,7 @@ export function assessQuorumLossById(
   if (shard === undefined || shard.tombstone) {
     return { code: "DL_ERR_SHARD_NOT_FOUND", text: `shard ${shardId} is not known, or deleted`, over: true };
   }
-  return assessRecovery(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
+  return assessRecovery(new PlanContext(view), shard, givenUp);
 }
 
 /** Like `assessQuorumLoss`, but also considers the replicas of old lineages. */

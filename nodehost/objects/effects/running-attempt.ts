@@ -136,9 +136,8 @@ export class RunningAttempt implements EffectAttemptScope {
       name: effectNameOfTask(this.task),
       attempt: this.number,
     };
-    const aborted = new Promise<never>((_, reject) => {
-      this.#endTrace = reject;
-    });
+    const { promise: aborted, reject } = Promise.withResolvers<never>();
+    this.#endTrace = reject;
     return EFFECT_TRACER.tracePromise(() => Promise.race([call(), aborted]), context);
   }
 

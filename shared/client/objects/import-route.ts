@@ -118,7 +118,5 @@ async function byShard<Item extends { readonly key: string }>(
   // All keys are looked up at the same moment. Otherwise, during a split, both a shard and its child could get some of
   // the items.
   const shardIds = await Promise.all(items.map(({ key }) => shardOf(key)));
-  const parts = new Map<ShardId, Item[]>(shardIds.map((shardId) => [shardId, []]));
-  for (const [at, item] of items.entries()) parts.get(shardIds[at] ?? 0)?.push(item);
-  return parts;
+  return Map.groupBy(items, (_, at) => shardIds[at] ?? 0);
 }
