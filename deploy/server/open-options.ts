@@ -6,9 +6,16 @@ import { findTlsFiles } from "../../shared/config/tls-directory.js";
 import { findUnexpandedPath } from "../../shared/config/unexpanded.js";
 import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
-import { OpError } from "../../shared/errors.js";
 import { invalidConfig } from "../../shared/input/arguments.js";
-import { ANY, type OptionRules, OptionTable } from "../../shared/input/option-table.js";
+import {
+  type ConfigRule,
+  type ConfigRules,
+  findProblems,
+  hasMethods,
+  integerBetween,
+  required,
+} from "../../shared/input/config-rules.js";
+import { ANY, BOOLEAN, either, FUNCTION, oneOf, rule } from "../../shared/input/option-table.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { CHANGE_LOG_SIZE_HINT, parseChangeLogSize } from "./change-log.js";
@@ -130,46 +137,57 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly onFatal?: ((error: unknown) => void) | undefined;
 }
 
-const SETTINGS: OptionRules<OpenSettings> = {
+function needing(...needs: readonly (keyof OpenSettings)[]): ConfigRule {
+  return { ...ANY, needs };
+}
+
+/** The schemas of shared/config/schema.ts check the values of these options. */
+const SETTINGS: ConfigRules<OpenSettings> = {
   ports: ANY,
-  host: ANY,
-  listenHost: ANY,
+  host: needing("ports", "objectsPort"),
+  listenHost: needing("ports", "objectsPort"),
   objectsPort: ANY,
-  objectsHosts: ANY,
-  objectsOrigins: ANY,
-  objectsShowKeys: ANY,
+  objectsHosts: needing("objectsPort"),
+  objectsOrigins: needing("objectsPort"),
+  objectsShowKeys: needing("ports"),
   objectsEffects: ANY,
   objectsEffectsEach: ANY,
   dataCheckInterval: ANY,
-  tlsDir: ANY,
+  tlsDir: needing("ports"),
   insecure: ANY,
   httpAddress: ANY,
-  tokenFile: ANY,
+  tokenFile: needing("tlsDir"),
   backupDir: ANY,
-  backupSchedule: ANY,
-  backupKeep: ANY,
+  backupSchedule: needing("backupDir"),
+  backupKeep: needing("backupDir"),
 };
-/** The names of the options. The values are checked together, so that one error lists all their problems. */
-const OPTIONS = new OptionTable<OpenDeploymentOptions>(
-  {
-    ...SETTINGS,
-    objects: ANY,
-    data: ANY,
-    reuse: ANY,
-    shards: ANY,
-    storage: ANY,
-    changeLog: ANY,
-    commandLimitMs: ANY,
-    effectsFinishMs: ANY,
-    showErrors: ANY,
-    timeoutMs: ANY,
-    logger: ANY,
-    onError: ANY,
-    onFatal: ANY,
-  },
-  { error: invalidConfig },
-);
 const TIMER_MS_MAX = 2 ** 31 - 1;
+const LOGGER_METHODS = ["debug", "info", "warn", "error", "child"];
+const RULES: ConfigRules<OpenDeploymentOptions> = {
+  ...SETTINGS,
+  objects: required(
+    rule(
+      "an array of one or more definitions made by defineObject",
+      (list) => Array.isArray(list) && list.length > 0 && list.every(isObjectDefinition),
+    ),
+  ),
+  data: required(
+    rule("the path of a directory", (path) => typeof path === "string" && /^[^\0]*[^\s\0][^\0]*$/.test(path)),
+  ),
+  reuse: BOOLEAN,
+  shards: either(integerBetween(1, SHARDS_PER_KEYSPACE_MAX), oneOf("auto")),
+  storage: oneOf("disk", "memory"),
+  changeLog: rule(`true, false, or ${CHANGE_LOG_SIZE_HINT}`, (size) => parseChangeLogSize(size) !== undefined),
+  commandLimitMs: integerBetween(0, TIMER_MS_MAX),
+  effectsFinishMs: integerBetween(0, TIMER_MS_MAX),
+  showErrors: BOOLEAN,
+  timeoutMs: integerBetween(1, TIMER_MS_MAX),
+  logger: rule(`an object with the methods ${LOGGER_METHODS.join(", ")}`, (logger) =>
+    hasMethods(logger, LOGGER_METHODS),
+  ),
+  onError: FUNCTION,
+  onFatal: FUNCTION,
+};
 
 /**
  * Checks the options, and resolves to those that are settings. Rejects with DL_ERR_INVALID_CONFIG, which lists all
@@ -177,10 +195,10 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
  */
 export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions): Promise<SingleProcessSettings> {
   if (typeof options !== "object" || options === null) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
+    throw invalidConfig('open needs options: open({ objects: [Account], data: "./data" })');
   }
-  OPTIONS.check("open", options);
-  const problems = problemsOf(options);
+  const show = (value: unknown): string => (value === undefined ? "missing" : shown(value));
+  const problems = findProblems("open", RULES, options, show).map(({ text }) => text);
   const settings: Record<string, unknown> = {};
   const given = Object.keys(SETTINGS).filter((key) => Reflect.get(options, key) !== undefined);
   // Load the schemas only if needed, because loading them takes a tenth of the start-up time.
@@ -193,12 +211,11 @@ export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions)
     if (problem === undefined) settings[key] = data;
     else problems.push(`${key} is ${shown(value)}, ${problem}`);
   }
-  problems.push(...mismatchesOf(new Set(given)));
   for (const key of ["data", "backupDir"] as const) {
     const mistake = typeof options[key] === "string" ? findUnexpandedPath(options[key]) : undefined;
     if (mistake !== undefined) problems.push(`${key} is ${shown(options[key])}, ${mistake}`);
   }
-  if (problems.length > 0) throw new OpError("DL_ERR_INVALID_CONFIG", problems.join("; "));
+  if (problems.length > 0) throw invalidConfig(problems.join("; "));
   const { tlsDir, host = SINGLE_PROCESS_DEFAULTS.host } = options;
   // Absolute paths, because the application may change its working directory.
   const files = tlsDir === undefined ? {} : findTlsFiles(resolve(tlsDir), host);
@@ -210,7 +227,7 @@ export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions)
  * Lists the options that differ between the first `open` and a later one, but cannot change while a deployment runs.
  */
 export function changedImmutableOptions(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
-  return (Object.keys(OPTIONS.rules) as (keyof OpenDeploymentOptions)[]).filter((key) => {
+  return (Object.keys(RULES) as (keyof OpenDeploymentOptions)[]).filter((key) => {
     if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;
     if (key === "onError") return first.onError === undefined && later.onError !== undefined;
     // Compare only whether there is a logger, because each evaluation of the application's module creates a new logger.
@@ -219,63 +236,12 @@ export function changedImmutableOptions(first: OpenDeploymentOptions, later: Ope
   });
 }
 
-function problemsOf(options: OpenDeploymentOptions): string[] {
-  const problems: string[] = [];
-  const expect = (key: keyof OpenDeploymentOptions, expected: string, fits: (value: unknown) => boolean): void => {
-    const value: unknown = options[key];
-    if (value === undefined && key !== "objects" && key !== "data") return;
-    if (!fits(value))
-      problems.push(`${key} is ${value === undefined ? "missing" : shown(value)}, expected ${expected}`);
-  };
-  const integer = (key: keyof OpenDeploymentOptions, min: number, max: number): void =>
-    expect(key, `an integer from ${min} to ${max}`, (n) => Number.isInteger(n) && Number(n) >= min && Number(n) <= max);
-  const isList = (value: unknown): boolean =>
-    Array.isArray(value) && value.length > 0 && value.every(isObjectDefinition);
-  expect("objects", "an array of one or more definitions made by defineObject", isList);
-  expect("data", "the path of a directory", (path) => typeof path === "string" && /^[^\0]*[^\s\0][^\0]*$/.test(path));
-  const isCount = (n: unknown): boolean =>
-    Number.isInteger(n) && Number(n) >= 1 && Number(n) <= SHARDS_PER_KEYSPACE_MAX;
-  expect("shards", `an integer from 1 to ${SHARDS_PER_KEYSPACE_MAX}, or "auto"`, (n) => n === "auto" || isCount(n));
-  expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
-  expect("changeLog", `true, false, or ${CHANGE_LOG_SIZE_HINT}`, (value) => parseChangeLogSize(value) !== undefined);
-  integer("commandLimitMs", 0, TIMER_MS_MAX);
-  integer("effectsFinishMs", 0, TIMER_MS_MAX);
-  integer("timeoutMs", 1, TIMER_MS_MAX);
-  expect("showErrors", "true or false", (value) => typeof value === "boolean");
-  expect("reuse", "true or false", (value) => typeof value === "boolean");
-  expect("onError", "a function", (value) => typeof value === "function");
-  expect("onFatal", "a function", (value) => typeof value === "function");
-  const methods = ["debug", "info", "warn", "error", "child"];
-  expect("logger", `an object with the methods ${methods.join(", ")}`, (logger) =>
-    methods.every((name) => typeof Object(logger)[name] === "function"),
-  );
-  return problems;
-}
-
 /** The schemas also read flags and environment variables, so they convert strings. An option must have its own type. */
 function typeProblemOf(key: string, value: unknown, parsed: unknown): string | undefined {
   // A duration is a string that is parsed to a number.
   if (typeof value === typeof parsed || key === "dataCheckInterval") return undefined;
   if (typeof parsed === "boolean") return "expected true or false";
   return typeof parsed === "number" ? "expected a number: convert it with Number()" : undefined;
-}
-
-/** Returns an error text for each given setting that has no effect because another setting is missing. */
-function mismatchesOf(given: ReadonlySet<string>): string[] {
-  const needs: Readonly<Record<string, readonly string[]>> = {
-    host: ["ports", "objectsPort"],
-    listenHost: ["ports", "objectsPort"],
-    objectsHosts: ["objectsPort"],
-    objectsOrigins: ["objectsPort"],
-    objectsShowKeys: ["ports"],
-    tlsDir: ["ports"],
-    tokenFile: ["tlsDir"],
-    backupSchedule: ["backupDir"],
-    backupKeep: ["backupDir"],
-  };
-  return Object.entries(needs)
-    .filter(([key, others]) => given.has(key) && !others.some((other) => given.has(other)))
-    .map(([key, others]) => `${key} needs ${others.join(" or ")}`);
 }
 
 function shown(value: unknown): string {

@@ -3,9 +3,11 @@
  * including unknown keys, are reported in one DL_ERR_INVALID_CONFIG with their origins. The file may contain settings
  * of both masters and NodeHosts, so that both kinds of process can share it.
  */
+
 import * as yaml from "yaml";
 import { OpError } from "../errors.js";
 import { parseHostPort } from "../input/host-port.js";
+import { findNatsLoginConflicts } from "../input/nats-login.js";
 import { closestSpelling } from "../input/nearest.js";
 import { type ConfigFile, parseConfigEntries } from "./file.js";
 import { findSettingMistake } from "./mistakes.js";
@@ -207,11 +209,7 @@ function mismatches(c: ConfigByProcessKind[ProcessKind]): string[] {
   if (c.controlSignatures === "require" && tls.length === 0) {
     problems.push("controlSignatures: require needs tlsCert, tlsKey and tlsCa");
   }
-  if ((c.natsUser === undefined) !== (c.natsPassword === undefined)) {
-    problems.push("natsUser and natsPassword must be used together: give both or none");
-  }
-  const ways = [c.natsUser, c.natsToken, c.natsCreds, c.natsNkey].filter((value) => value !== undefined);
-  if (ways.length > 1) problems.push("natsUser, natsToken, natsCreds and natsNkey are mutually exclusive: give one");
+  problems.push(...findNatsLoginConflicts(c));
   if (lacksPorts(c)) problems.push("ports is missing, or give raftAddress");
   if ("instances" in c && c.instances !== 1) problems.push(...instanceMismatches(c));
   if (new Set(c.masters).size !== (c.masters?.length ?? 0)) problems.push("masters lists an address twice");
