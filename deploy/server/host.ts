@@ -1,10 +1,12 @@
 /**
  * Composes a host from its settings, for `open`, `serve` and `nodehost` alike. The caller closes what is opened here.
  */
+
 import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
 import { deriveControlPlaneTiming } from "../../shared/config/timing.js";
 import { withPortOf } from "../../shared/input/host-port.js";
+import { omitUndefined } from "../../shared/input/omit-undefined.js";
 import {
   portAddressesOf,
   type SingleProcessSettings,
@@ -41,10 +43,7 @@ export async function openHost(settings: HostSettings, parts: OpenHostOptions): 
     rttMs,
     labels,
     sessionTimeoutMs: sessionTimeout,
-    ...(dataCheckInterval === undefined ? {} : { dataCheckIntervalMs: dataCheckInterval }),
-    ...(walDir === undefined ? {} : { walDir }),
-    ...(hostId === undefined ? {} : { hostId }),
-    ...(region === undefined ? {} : { region }),
+    ...omitUndefined({ dataCheckIntervalMs: dataCheckInterval, walDir, hostId, region }),
   });
   parts.onOpen(host);
   objectCalls(host, {

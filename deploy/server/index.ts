@@ -1,10 +1,12 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
+
 import { logOrEmitWarning } from "../../nodehost/api/options/warn.js";
 import { createObjectApp, definitionsByName } from "../../nodehost/objects/app.js";
 import { connect, type FeedClient, type ObjectClient } from "../../shared/client/objects/index.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
+import { omitUndefined } from "../../shared/input/omit-undefined.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { inEmptyContext } from "../../shared/patches/empty-context.js";
 import { parseChangeLogSize } from "./change-log.js";
@@ -82,7 +84,7 @@ async function openDeployment(
   const single = await startSingleProcess({
     settings,
     apps: [createObjectApp(MAIN_KEYSPACE_AND_APP, definitions)],
-    calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    calls: { showErrors, effectsFinishMs, onError, ...omitUndefined({ commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,
@@ -94,7 +96,7 @@ async function openDeployment(
   const access = {
     keyspace: MAIN_KEYSPACE_AND_APP,
     tls: tlsAndTokenOptionsOf(settings)?.mutualTls,
-    ...(timeoutMs === undefined ? {} : { timeoutMs }),
+    ...omitUndefined({ timeoutMs }),
   };
   try {
     const client = await connect([addresses.api], access, single.ownHost);

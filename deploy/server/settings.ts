@@ -2,6 +2,7 @@
 
 import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
 import { formatHostPort } from "../../shared/input/host-port.js";
+import { omitUndefined } from "../../shared/input/omit-undefined.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 
 /**
@@ -119,5 +120,5 @@ export function tlsAndTokenOptionsOf(settings: SingleProcessSettings): TlsAndTok
     tokenFile,
   } = settings;
   if (caFile === undefined || certFile === undefined || keyFile === undefined) return undefined;
-  return { mutualTls: { caFile, certFile, keyFile, checkHostName }, ...(tokenFile === undefined ? {} : { tokenFile }) };
+  return { mutualTls: { caFile, certFile, keyFile, checkHostName }, ...omitUndefined({ tokenFile }) };
 }

@@ -314,6 +314,7 @@ export const LAYERS: readonly Layer[] = [
       "master/",
       "deploy/server/",
       "deploy/cli/common/",
+      "deploy/cli/flags/",
       "deploy/cli/process/",
     ],
     packages: [...NODE, "yaml", "zod"],
@@ -321,7 +322,7 @@ export const LAYERS: readonly Layer[] = [
   {
     // Runs the servers.
     folder: "deploy/cli/process/",
-    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", ...within("deploy/cli", "common", "flags")],
     packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild", "pino"],
   },
   {

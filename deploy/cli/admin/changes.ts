@@ -3,8 +3,10 @@
  * it (the author), and most support --dry-run.
  */
 
-import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
+import type { DrainProgress, HostOrderOptions, ShardHold } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
 import { isRefusedPlan } from "../../../shared/text/refusal.js";
@@ -13,82 +15,35 @@ import type { CliContext } from "../common/call.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import {
-  type MemberFlags,
-  omitUndefinedProperties,
   parseBandwidthArgument,
   parseCountArgument,
   parseDurationArgumentMs,
-  parseMemberFlags,
-  parseOptionalCountArgument,
+  parseIdArgument,
   resolveHostArgumentsToIds,
 } from "../common/words.js";
-import { type LimitFlags, parseLimitFlags } from "./limit-flags.js";
+import { command } from "../flags/command.js";
+import {
+  type CONFIRMED,
+  LIMIT_FLAGS,
+  limitOptionsOf,
+  memberFlags,
+  memberOptionsOf,
+  NEW_PLACEMENT,
+  PLANNED,
+  type PlannedFlags,
+  REASON,
+  REFUSABLE,
+  YES,
+} from "../flags/common.js";
+import { count, type Flags, parsed, required, text, toggle, withDefault } from "../flags/flag.js";
+import { notZero, ONCE } from "../flags/rules.js";
 import { waitForOperation } from "./show.js";
 
-/** The common flags of the commands that change the deployment. */
-export interface AdminRequestFlags {
-  readonly reason?: string;
-  readonly dryRun?: boolean;
-  readonly force?: boolean;
-  readonly wait?: boolean;
-  readonly yes?: boolean;
-}
-
-/** The flags of the commands that change hosts, such as `host drain`. */
-export interface HostChangeFlags extends AdminRequestFlags {
-  /** A machine name. The command applies to all hosts on that machine, as well as to the hosts given as arguments. */
-  readonly machine?: string;
-}
-
-export interface MaintenanceFlags extends HostChangeFlags {
-  readonly for: string;
-}
-
-/** The flags that say how long the masters leave a shard alone: --for of `shard hold`, and --hold of `op cancel`. */
-export interface HoldFlags extends AdminRequestFlags {
-  readonly for?: string;
-  readonly hold?: string;
-}
-
-/** The flags of `drumline shard change`. */
-export interface ShardChangeFlags extends AdminRequestFlags, MemberFlags, LimitFlags {
-  readonly name?: string;
-  readonly revision?: string;
-  readonly allNamed?: string;
-  readonly allOfApp?: string;
-  readonly allPlaced?: string;
-}
-
-/** The flags of `drumline shard adopt`, which lets the masters manage a shard that was started manually. */
-export interface AdoptFlags extends AdminRequestFlags {
-  readonly name?: string;
-}
-
-/**
- * Converts the flag --reason into a request option. The masters record the reason in their history. `MasterClient` adds
- * the author (who ran the command).
- */
-export function reasonOptionOfFlags(flags: Pick<AdminRequestFlags, "reason">): { readonly reason: string } {
-  return { reason: flags.reason ?? "" };
-}
-
-/** Converts the flags --reason and --dry-run into the options of a request to the masters. */
-export function adminRequestOptions(flags: Pick<AdminRequestFlags, "reason" | "dryRun">): {
-  readonly reason: string;
-  readonly dryRun: boolean;
-} {
-  return { ...reasonOptionOfFlags(flags), dryRun: flags.dryRun === true };
-}
-
-/** The help of --dry-run for a command that the masters may refuse as unsafe. */
-export const REFUSABLE_DRY_RUN_HELP =
-  'only show the effect; exits with 0 even if the command would be refused, which --json shows as "refused"';
-
-type Confirmation = Pick<AdminRequestFlags, "yes" | "dryRun">;
+export type Confirmation = Flags<typeof CONFIRMED>;
 
 /** True if an irreversible command must only show its plan: either --yes is missing, or --dry-run is given. */
 export function isUnconfirmedOrDryRun({ yes, dryRun }: Confirmation): boolean {
-  return yes !== true || dryRun === true;
+  return !yes || dryRun;
 }
 
 /**
@@ -96,7 +51,7 @@ export function isUnconfirmedOrDryRun({ yes, dryRun }: Confirmation): boolean {
  * the command was executed. With --dry-run it is 0, because only the plan was requested.
  */
 export function confirmationExitCode({ yes, dryRun }: Confirmation): number {
-  return yes === true || dryRun === true ? EXIT_CODES.ok : EXIT_CODES.failed;
+  return yes || dryRun ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
@@ -106,23 +61,6 @@ export function confirmationExitCode({ yes, dryRun }: Confirmation): number {
 export function finishIrreversibleCommand(output: Output, flags: Confirmation): number {
   if (isUnconfirmedOrDryRun(flags)) output.note("nothing was changed: add --yes to confirm");
   return confirmationExitCode(flags);
-}
-
-interface HostStateRequest {
-  readonly words: readonly string[];
-  readonly wanted: string;
-  readonly flags: HostChangeFlags;
-}
-
-async function requestState(
-  { output, admin }: CliContext,
-  { words, wanted, flags }: HostStateRequest,
-  send: (hostIds: readonly string[], options: HostOrderOptions) => Promise<readonly string[]>,
-): Promise<string[]> {
-  const hostIds = await resolveHostArgumentsToIds(admin, words, flags.machine);
-  const plan = await send(hostIds, { force: flags.force === true, ...adminRequestOptions(flags) });
-  await printPlan(output, { hostIds, wanted, dryRun: flags.dryRun === true, plan });
-  return hostIds;
 }
 
 /** The result of a command that changes the deployment. `plan` says what it does, or would do in a dry run. */
@@ -139,125 +77,174 @@ export async function printPlan(output: Output, result: AdminRequestResult): Pro
   else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
 }
 
-/** Drains hosts. With --wait, prints a line whenever a shard member has left one of these hosts. */
-export async function drainHosts(call: CliContext, words: readonly string[], flags: HostChangeFlags): Promise<void> {
-  const { output, admin } = call;
-  const hostIds = await requestState(call, { words, wanted: "draining", flags }, (ids, options) =>
-    admin.drainHosts(ids, options),
-  );
-  if (flags.wait !== true || flags.dryRun === true) return;
-  let shown = -1;
-  const onProgress = ({ left, from, remainingMs }: DrainProgress): void => {
-    if (left === shown) return;
-    shown = left;
-    const time = remainingMs === 0 ? "" : `, about ${decimalDurationText(remainingMs)} more`;
-    if (output.json) output.object({ event: "progress", left, from, remainingMs });
-    else output.line(`${from - left} of ${pluralize(from, "member has", "members have")} left${time}`);
-  };
-  await admin.waitForDrain(hostIds, { ...UNLIMITED_WAIT_OPTIONS, onProgress });
+const MACHINE = text("<name>", "select all hosts on this machine", ONCE);
+const HOST_CHANGE = { machine: MACHINE, ...REFUSABLE };
+
+interface HostStateRequest extends PlannedFlags {
+  readonly words: readonly string[];
+  /** The request applies to all hosts on this machine, as well as to the hosts in `words`. */
+  readonly machine: string | undefined;
+  readonly wanted: string;
+  readonly force: boolean;
 }
 
-/** Returns hosts to normal use by ending their drain or maintenance. */
-export async function undrainHosts(call: CliContext, words: readonly string[], flags: HostChangeFlags): Promise<void> {
-  await requestState(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
+async function requestState(
+  { output, admin }: CliContext,
+  { words, machine, wanted, force, reason, dryRun }: HostStateRequest,
+  send: (hostIds: readonly string[], options: HostOrderOptions) => Promise<readonly string[]>,
+): Promise<string[]> {
+  const hostIds = await resolveHostArgumentsToIds(admin, words, machine);
+  const plan = await send(hostIds, { force, reason, dryRun });
+  await printPlan(output, { hostIds, wanted, dryRun, plan });
+  return hostIds;
 }
 
-/** Puts hosts into maintenance for the time given by --for. */
-export async function startHostMaintenance(
-  call: CliContext,
-  words: readonly string[],
-  flags: MaintenanceFlags,
-): Promise<void> {
-  const forMs = parseDurationArgumentMs("for", flags.for);
-  await requestState(call, { words, wanted: "maintenance", flags }, (ids, options) =>
-    call.admin.maintainHosts(ids, { ...options, forMs }),
-  );
-}
+export const drainHosts = command("drain [host...]", {
+  help: "move all replicas off these hosts, leaders first",
+  flags: {
+    ...HOST_CHANGE,
+    force: toggle("proceed even if some replicas cannot be moved"),
+    wait: toggle("wait until the hosts are empty, and show the progress"),
+  },
+  async run(call, words, flags) {
+    const { output, admin } = call;
+    const hostIds = await requestState(call, { words, wanted: "draining", ...flags }, (ids, options) =>
+      admin.drainHosts(ids, options),
+    );
+    if (!flags.wait || flags.dryRun) return;
+    let shown = -1;
+    const onProgress = ({ left, from, remainingMs }: DrainProgress): void => {
+      if (left === shown) return;
+      shown = left;
+      const time = remainingMs === 0 ? "" : `, about ${decimalDurationText(remainingMs)} more`;
+      output.result(
+        { event: "progress", left, from, remainingMs },
+        `${from - left} of ${pluralize(from, "member has", "members have")} left${time}`,
+      );
+    };
+    await admin.waitForDrain(hostIds, { ...UNLIMITED_WAIT_OPTIONS, onProgress });
+  },
+});
+
+export const undrainHosts = command("undrain [host...]", {
+  help: "end a drain or maintenance; moved replicas do not return",
+  flags: { machine: MACHINE, reason: REASON },
+  run: (call, words, flags) =>
+    requestState(call, { words, wanted: "none", force: false, dryRun: false, ...flags }, (ids, options) =>
+      call.admin.useHosts(ids, options),
+    ),
+});
+
+export const startHostMaintenance = command("maintenance [host...]", {
+  help: "move leaders off these hosts, and postpone the replacement of their replicas",
+  flags: {
+    ...HOST_CHANGE,
+    for: withDefault("30m", parsed(parseDurationArgumentMs, "<duration>", "end automatically after this time")),
+    force: toggle("proceed even if shards would lose their quorum without these hosts"),
+  },
+  run: (call, words, flags) =>
+    requestState(call, { words, wanted: "maintenance", ...flags }, (ids, options) =>
+      call.admin.maintainHosts(ids, { ...options, forMs: flags.for }),
+    ),
+});
 
 const CERTIFICATE_STAYS =
   "the certificate of a removed host keeps the role admin until it expires: destroy its key, or change the CA";
 
-export async function removeHosts(call: CliContext, words: readonly string[], flags: HostChangeFlags): Promise<number> {
-  const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isUnconfirmedOrDryRun(flags) } };
-  await requestState(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
-  // The removal is done, so a failure of the status request must not fail the command.
-  const status = await call.admin.detailed.status().catch(() => undefined);
-  if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
-  return finishIrreversibleCommand(call.output, flags);
-}
+export const removeHosts = command("remove [host...]", {
+  help: "remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)",
+  flags: {
+    ...HOST_CHANGE,
+    force: toggle("proceed even if the host still has replicas, which then count as lost"),
+    yes: YES,
+  },
+  async run(call, words, flags) {
+    const removal = { words, wanted: "removed", ...flags, dryRun: isUnconfirmedOrDryRun(flags) };
+    await requestState(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
+    // The removal is done, so a failure of the status request must not fail the command.
+    const status = await call.admin.detailed.status().catch(() => undefined);
+    if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
+    return finishIrreversibleCommand(call.output, flags);
+  },
+});
 
-/** Declares silent hosts lost, or with `undo` withdraws that declaration. */
-export async function acknowledgeHostLoss(
-  { output, admin }: CliContext,
-  words: readonly string[],
-  flags: HostChangeFlags & { readonly undo?: boolean },
-): Promise<void> {
-  // A name or address may match two hosts, because a new host often reuses those of the host that it replaces. Only a
-  // silent host can be declared lost, so look among the silent hosts first.
-  const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
-  const narrowed = words.map((word) => {
-    const [only, other] = silent.filter(({ labels, raftAddress }) =>
-      [labels["name"], raftAddress].includes(word.trim()),
+export const acknowledgeHostLoss = command("acknowledge [host...]", {
+  help: "declare unresponsive hosts lost during a large outage, so that their shards are repaired",
+  flags: { machine: MACHINE, reason: REASON, undo: toggle("withdraw the declaration") },
+  async run({ output, admin }, words, { machine, reason, undo }) {
+    // A name or address may match two hosts, because a new host often reuses those of the host that it replaces. Only a
+    // silent host can be declared lost, so look among the silent hosts first.
+    const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
+    const narrowed = words.map((word) => {
+      const [only, other] = silent.filter(({ labels, raftAddress }) =>
+        [labels["name"], raftAddress].includes(word.trim()),
+      );
+      return only !== undefined && other === undefined ? only.hostId : word;
+    });
+    const hostIds = await resolveHostArgumentsToIds(admin, narrowed, machine);
+    await admin.acknowledgeLoss(hostIds, { undo, reason });
+    // Show each host's `reason`, which says whether the host still answers on its API port.
+    const reasons = new Map((undo ? [] : await admin.hosts()).map((host) => [host.hostId, host.reason]));
+    const plan = hostIds.map((hostId) =>
+      undo
+        ? `${hostId} is no longer treated as lost`
+        : `${hostId} is treated as lost until it reports again: ${reasons.get(hostId)}`,
     );
-    return only !== undefined && other === undefined ? only.hostId : word;
-  });
-  const hostIds = await resolveHostArgumentsToIds(admin, narrowed, flags.machine);
-  const undo = flags.undo === true;
-  await admin.acknowledgeLoss(hostIds, { undo, ...reasonOptionOfFlags(flags) });
-  // Show each host's `reason`, which says whether the host still answers on its API port.
-  const reasons = new Map((undo ? [] : await admin.hosts()).map(({ hostId, reason }) => [hostId, reason]));
-  const plan = hostIds.map((hostId) => {
-    return undo
-      ? `${hostId} is no longer treated as lost`
-      : `${hostId} is treated as lost until it reports again: ${reasons.get(hostId)}`;
-  });
-  await printPlan(output, { hostIds, undo, dryRun: false, plan });
-}
+    await printPlan(output, { hostIds, undo, dryRun: false, plan });
+  },
+});
 
-export async function cancelOperation(
-  output: Output,
-  admin: MasterClient,
-  word: string,
-  flags: HoldFlags,
-): Promise<number> {
-  const operationId = parseCountArgument("operation", word);
-  const holdMs = flags.hold === undefined || flags.hold === "0" ? 0 : parseDurationArgumentMs("hold", flags.hold);
-  const { canceled, reason } = await admin.cancelOperation(operationId, { holdMs, ...reasonOptionOfFlags(flags) });
-  if (output.json) output.object({ operationId, canceled, reason });
-  else output.line(canceled ? `operation ${operationId} is canceled` : `operation ${operationId}: ${reason}`);
-  return canceled ? EXIT_CODES.ok : EXIT_CODES.failed;
-}
+export const cancelOperation = command("cancel <operation>", {
+  help: "cancel an operation, and remove what it has created",
+  flags: {
+    reason: REASON,
+    hold: withDefault("10m", text("<duration>", "how long to leave the shard unchanged afterwards")),
+  },
+  async run({ output, admin }, word, flags) {
+    const operationId = parseCountArgument("operation", word);
+    const holdMs = flags.hold === "0" ? 0 : parseDurationArgumentMs("hold", flags.hold);
+    const { canceled, reason } = await admin.cancelOperation(operationId, { holdMs, reason: flags.reason });
+    output.result(
+      { operationId, canceled, reason },
+      canceled ? `operation ${operationId} is canceled` : `operation ${operationId}: ${reason}`,
+    );
+    return canceled ? EXIT_CODES.ok : EXIT_CODES.failed;
+  },
+});
 
-/** Pauses or resumes the masters' scheduler. */
-export async function setSchedulerPaused(
-  output: Output,
-  admin: MasterClient,
-  paused: boolean,
-  flags: AdminRequestFlags,
-): Promise<void> {
-  await (paused ? admin.pauseScheduler(reasonOptionOfFlags(flags)) : admin.resumeScheduler(reasonOptionOfFlags(flags)));
-  if (output.json) output.object({ paused });
-  else output.line(paused ? "paused: replicas are restarted in place, nothing else is changed" : "running");
-}
+export const pauseScheduler = command("pause", {
+  help: "suspend all operations; replicas are still restarted in place",
+  flags: { reason: REASON },
+  async run({ output, admin }, flags) {
+    await admin.pauseScheduler(flags);
+    output.result({ paused: true }, "paused: replicas are restarted in place, nothing else is changed");
+  },
+});
 
-export async function holdShard({ output, admin }: CliContext, word: string, flags: HoldFlags): Promise<void> {
-  showHold(
-    output,
-    await admin.holdShard(word, {
-      forMs: parseDurationArgumentMs("for", flags.for ?? ""),
-      ...reasonOptionOfFlags(flags),
-    }),
-  );
-}
+export const resumeScheduler = command("resume", {
+  help: "resume operations",
+  flags: { reason: REASON },
+  async run({ output, admin }, flags) {
+    await admin.resumeScheduler(flags);
+    output.result({ paused: false }, "running");
+  },
+});
 
-/** Ends a hold on a shard, so that the masters may change it again. */
-export async function releaseShardHold(
-  { output, admin }: CliContext,
-  word: string,
-  flags: AdminRequestFlags,
-): Promise<void> {
-  showHold(output, await admin.releaseShard(word, reasonOptionOfFlags(flags)));
-}
+export const holdShard = command("hold <shard>", {
+  help: "temporarily suspend repairs and other operations on a shard",
+  flags: {
+    reason: REASON,
+    for: required(parsed(parseDurationArgumentMs, "<duration>", "end automatically after this time")),
+  },
+  run: async ({ output, admin }, word, { reason, for: forMs }) =>
+    showHold(output, await admin.holdShard(word, { forMs, reason })),
+});
+
+export const releaseShardHold = command("release <shard>", {
+  help: "resume operations on a shard after `shard hold`",
+  flags: { reason: REASON },
+  run: async ({ output, admin }, word, flags) => showHold(output, await admin.releaseShard(word, flags)),
+});
 
 function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
   if (output.json) output.object({ shardId, holdUntilMs });
@@ -265,155 +252,189 @@ function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
   else output.line(`shard ${shardId} is on hold until ${new Date(holdUntilMs).toISOString()}`);
 }
 
-export async function deleteShard(
-  { output, admin }: CliContext,
-  word: string,
-  flags: AdminRequestFlags,
-): Promise<number> {
-  const dryRun = isUnconfirmedOrDryRun(flags);
-  const { shardId, deleted, plan } = await admin.detailed.deleteShard(word, { dryRun, ...reasonOptionOfFlags(flags) });
-  await printPlan(output, { shardId, deleted, dryRun, plan });
-  return finishIrreversibleCommand(output, flags);
-}
+export const deleteShard = command("delete <shard>", {
+  help: "delete a shard permanently, with its data (without --yes: only show the effect, and fail)",
+  flags: { ...PLANNED, yes: YES },
+  async run({ output, admin }, word, flags) {
+    const dryRun = isUnconfirmedOrDryRun(flags);
+    const { shardId, deleted, plan } = await admin.detailed.deleteShard(word, { dryRun, reason: flags.reason });
+    await printPlan(output, { shardId, deleted, dryRun, plan });
+    return finishIrreversibleCommand(output, flags);
+  },
+});
 
 /** Maps option names to the field names in the `--json` output, where the two differ. */
 const FIELDS: Readonly<Record<string, string>> = { nonVoters: "nonVotings", place: "placement" };
 
-/** Changes the shard that `word` names, or all shards that match the --all-* flags. */
-export async function changeShard(
+/** Changes the shard that the argument names, or all shards that match the --all-* flags. */
+export const changeShard = command("change [shard]", {
+  help: "change the name, replication, placement or limits of shards; the masters apply the change step by step",
+  flags: {
+    ...LIMIT_FLAGS,
+    ...REFUSABLE,
+    allNamed: text("<pattern>", "change all shards whose name matches; * matches any text", ONCE),
+    allOfApp: text("<name>", "change all shards of this app", ONCE),
+    allPlaced: text("<rule>", "change all shards that have this placement rule", ONCE),
+    name: text("<name>", "new name"),
+    voters: count("number of voters"),
+    nonVoters: count("number of non-voting replicas"),
+    witnesses: count("number of witnesses, which vote but hold no data"),
+    ...NEW_PLACEMENT,
+    force: toggle("proceed even if there are not enough hosts"),
+    revision: count(
+      "fail unless the shard's specification is at this revision; see `shard show`",
+      notZero("expected the revision that shard show prints"),
+    ),
+  },
+  async run({ output, admin }, word, flags) {
+    const { allNamed: named, allOfApp: app, allPlaced: place, revision, force, reason, dryRun } = flags;
+    const selects = [named, app, place].some((value) => value !== undefined);
+    if (selects === (word !== undefined))
+      throw invalidArgument("name one shard, or select some with --all-named, --all-of-app or --all-placed");
+    const wish = {
+      ...omitUndefined({ name: flags.name }),
+      ...memberOptionsOf(flags),
+      ...limitOptionsOf(flags),
+    };
+    const fields = Object.keys(wish).map((option) => FIELDS[option] ?? option);
+    const change = { ...wish, ...omitUndefined({ revision }), force, reason, dryRun };
+    if (word !== undefined) {
+      const shardId = await admin.shardId(word);
+      const plan = await admin.changeShard(String(shardId), change);
+      await printPlan(output, { shardId, fields, dryRun, plan });
+      return;
+    }
+    if (flags.name !== undefined || revision !== undefined)
+      throw invalidArgument("--name and --revision apply to a single shard: specify the shard");
+    const changed = await admin.changeShards(omitUndefined({ named, app, place }), change);
+    const refused = changed.some(({ plan }) => isRefusedPlan(plan));
+    const lines = changed.map(
+      ({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`,
+    );
+    if (output.json) output.object({ fields, dryRun, ...(dryRun && { refused }), shards: changed });
+    else await printPlan(output, { dryRun, plan: [...lines, pluralize(changed.length, "shard")] });
+  },
+});
+
+export const showOrChangeShardDefaults = command("defaults", {
+  help: "show or change the default members and placement rules of new shards",
+  flags: {
+    ...memberFlags(),
+    ...PLANNED,
+    reset: toggle("reset all other defaults: three voters, no other members, no placement rules"),
+  },
+  async run({ output, admin }, { reset, reason, dryRun, ...members }) {
+    const now = await admin.setShardDefaults(memberOptionsOf(members), { reset, reason, dryRun });
+    const { voters, nonVoters: nonVotings, witnesses, place: placement } = now;
+    const row = [voters, nonVotings, witnesses, placement.join(" ") || "-"];
+    if (output.json) output.object({ voters, nonVotings, witnesses, placement });
+    else output.table(["VOTERS", "NON-VOTERS", "WITNESSES", "RULES"], [row]);
+  },
+});
+
+export const adoptShard = command("adopt <id>", {
+  help: "let the masters manage a manually started shard, keeping its current members",
+  flags: { ...PLANNED, name: text("<name>", "name of the shard") },
+  async run({ output, admin }, word, { name = "", reason, dryRun }) {
+    const shardId = parseCountArgument("shard", word);
+    const { adopted, plan } = await admin.adoptShard(shardId, { name, reason, dryRun });
+    await printPlan(output, { shardId, adopted, dryRun, plan });
+  },
+});
+
+export const moveReplica = command("move <shard>", {
+  help: "move one replica to a host of your choice; balancing does not move it back",
+  flags: {
+    ...REFUSABLE,
+    from: required(text("<host>", "host that holds the replica now", ONCE)),
+    to: required(text("<host>", "destination host", ONCE)),
+    force: toggle("proceed even if more members would share a zone, machine or label"),
+    wait: toggle("wait until the replica has moved; exit with 1 if the move fails"),
+  },
+  async run(call, word, { wait, ...options }) {
+    const { dryRun } = options;
+    const { shardId, replicaId, operationId, plan } = await call.admin.detailed.moveReplica(word, options);
+    await printPlan(call.output, { shardId, replicaId, operationId, dryRun, plan });
+    return dryRun || operationId === 0 ? undefined : await followOperation(call, operationId, wait);
+  },
+});
+
+/** Waits for an operation that a command has started, or says how to wait for it. Resolves to the exit code. */
+export async function followOperation(
   { output, admin }: CliContext,
-  word: string | undefined,
-  flags: ShardChangeFlags,
-): Promise<void> {
-  const { allNamed: named, allOfApp: app, allPlaced: place } = flags;
-  const selects = [named, app, place].some((value) => value !== undefined);
-  if (selects === (word !== undefined)) {
-    const what = "name one shard, or select some with --all-named, --all-of-app or --all-placed";
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
-  }
-  const wish = {
-    ...omitUndefinedProperties({ name: flags.name }),
-    ...parseMemberFlags(flags),
-    ...parseLimitFlags(flags),
-  };
-  const fields = Object.keys(wish).map((option) => FIELDS[option] ?? option);
-  const revision = parseOptionalCountArgument("revision", flags.revision);
-  const change = {
-    ...wish,
-    ...omitUndefinedProperties({ revision }),
-    force: flags.force === true,
-    ...adminRequestOptions(flags),
-  };
-  const dryRun = flags.dryRun === true;
-  if (word !== undefined) {
-    const shardId = await admin.shardId(word);
-    const plan = await admin.changeShard(String(shardId), change);
-    await printPlan(output, { shardId, fields, dryRun, plan });
-    return;
-  }
-  if (flags.name !== undefined || flags.revision !== undefined) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", "--name and --revision apply to a single shard: specify the shard");
-  }
-  const changed = await admin.changeShards(omitUndefinedProperties({ named, app, place }), change);
-  const refused = changed.some(({ plan }) => isRefusedPlan(plan));
-  const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
-  if (output.json) output.object({ fields, dryRun, ...(dryRun && { refused }), shards: changed });
-  else await printPlan(output, { dryRun, plan: [...lines, pluralize(changed.length, "shard")] });
-}
-
-/** Lets the masters manage a shard that was started manually. */
-export async function adoptShard({ output, admin }: CliContext, word: string, flags: AdoptFlags): Promise<void> {
-  const shardId = parseCountArgument("shard", word);
-  const dryRun = flags.dryRun === true;
-  const { adopted, plan } = await admin.adoptShard(shardId, { name: flags.name ?? "", ...adminRequestOptions(flags) });
-  await printPlan(output, { shardId, adopted, dryRun, plan });
-}
-
-/** The flags of `drumline shard move`. `from` and `to` name hosts. */
-export interface MoveReplicaFlags extends AdminRequestFlags {
-  readonly from: string;
-  readonly to: string;
-}
-
-/** Moves a replica to another host. With --wait, the exit code is 1 if the move does not succeed. */
-export async function moveReplica(
-  { output, admin }: CliContext,
-  word: string,
-  flags: MoveReplicaFlags,
-): Promise<number | undefined> {
-  const dryRun = flags.dryRun === true;
-  const options = { from: flags.from, to: flags.to, force: flags.force === true, ...adminRequestOptions(flags) };
-  const { shardId, replicaId, operationId, plan } = await admin.detailed.moveReplica(word, options);
-  await printPlan(output, { shardId, replicaId, operationId, dryRun, plan });
-  if (dryRun || operationId === 0) return undefined;
-  if (flags.wait === true) return await waitForOperation(output, admin, String(operationId));
+  operationId: number,
+  wait: boolean,
+): Promise<number> {
+  if (wait) return await waitForOperation(output, admin, String(operationId));
   output.note(`drumline op wait ${operationId} waits for it to finish`);
-  return undefined;
+  return EXIT_CODES.ok;
 }
 
-/** The flags of `drumline shard lead`. `on` names the host whose replica is to become the leader. */
-export interface MoveLeaderFlags extends AdminRequestFlags {
-  readonly on: string;
-}
+/** Waits up to --timeout for the chosen replica to become the leader. */
+export const moveLeader = command("lead <shard>", {
+  help: "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",
+  flags: { ...PLANNED, on: required(text("<host>", "host of the new leader", ONCE)) },
+  async run({ output, admin, timeoutMs }, word, { on, reason, dryRun }) {
+    const endMs = performance.now() + timeoutMs;
+    const { plan, ...moved } = await admin.detailed.moveLeader(word, on, {
+      reason,
+      dryRun,
+      ...UNLIMITED_WAIT_OPTIONS,
+      onProgress({ shardId, replicaId }) {
+        const what = `replica ${replicaId} does not lead yet; drumline plan --shard ${shardId} says why`;
+        if (performance.now() > endMs) throw new OpError("DL_ERR_TIMEOUT", what);
+      },
+    });
+    await printPlan(output, { ...moved, dryRun, plan });
+  },
+});
 
-/** Transfers the leadership of a shard, and waits up to --timeout for the chosen replica to become the leader. */
-export async function moveLeader(
-  { output, admin, timeoutMs }: CliContext,
-  word: string,
-  flags: MoveLeaderFlags,
-): Promise<void> {
-  const endMs = performance.now() + timeoutMs;
-  const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {
-    ...adminRequestOptions(flags),
-    ...UNLIMITED_WAIT_OPTIONS,
-    onProgress({ shardId, replicaId }) {
-      const what = `replica ${replicaId} does not lead yet; drumline plan --shard ${shardId} says why`;
-      if (performance.now() > endMs) throw new OpError("DL_ERR_TIMEOUT", what);
-    },
-  });
-  await printPlan(output, { ...moved, dryRun: flags.dryRun === true, plan });
-}
+const SOME_WORK = notZero("expected at least 1; scheduler pause stops all changes");
 
-/** The flags of `drumline scheduler limits`. */
-export interface SchedulerLimitFlags extends AdminRequestFlags {
-  readonly copies?: string;
-  readonly copiesPerHost?: string;
-  readonly restartsPerHost?: string;
-  readonly requestsPerHost?: string;
-  readonly snapshotBandwidth?: string;
-  readonly reset?: boolean;
-}
+export const showOrChangeSchedulerLimits = command("limits", {
+  help: "show or change the limits on concurrent work; a change applies immediately to all masters",
+  flags: {
+    ...PLANNED,
+    copies: count("maximum number of replicas being copied at a time, for repairs and balancing", SOME_WORK),
+    copiesPerHost: count("maximum concurrent transfers to one host; half may be repairs of 4 MiB or more", SOME_WORK),
+    restartsPerHost: count("maximum concurrent replica restarts on one host", SOME_WORK),
+    requestsPerHost: count("maximum concurrent requests to one host", SOME_WORK),
+    snapshotBandwidth: parsed(
+      parseBandwidthArgument,
+      "<size>",
+      "snapshot bytes per second per host, such as 20MB; overrides the hosts' own setting",
+    ),
+    reset: toggle("reset all other limits to their defaults"),
+  },
+  async run({ output, admin }, { reason, dryRun, reset, snapshotBandwidth, ...counts }) {
+    const limits = omitUndefined({ ...counts, snapshotBytesPerSecond: snapshotBandwidth });
+    const now = await admin.setLimits(limits, { reset, reason, dryRun });
+    const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate } = now;
+    if (output.json) {
+      output.object(now);
+      return;
+    }
+    output.table(
+      ["AT A TIME", "IN ALL", "PER HOST"],
+      [
+        ["copies of replicas", copies, copiesPerHost],
+        ["restarts", "", restartsPerHost],
+        ["requests", "", requestsPerHost],
+        ["snapshot bandwidth", "", rate === 0 ? "its own setting" : `${byteSizeText(rate)}/s`],
+      ],
+    );
+  },
+});
 
-/** `drumline scheduler limits`: shows or changes the masters' limits on concurrent work and snapshot bandwidth. */
-export async function showOrChangeSchedulerLimits(
-  { output, admin }: CliContext,
-  flags: SchedulerLimitFlags,
-): Promise<void> {
-  const { snapshotBandwidth } = flags;
-  const limits = {
-    copies: parseOptionalCountArgument("copies", flags.copies),
-    copiesPerHost: parseOptionalCountArgument("copies-per-host", flags.copiesPerHost),
-    restartsPerHost: parseOptionalCountArgument("restarts-per-host", flags.restartsPerHost),
-    requestsPerHost: parseOptionalCountArgument("requests-per-host", flags.requestsPerHost),
-    snapshotBytesPerSecond:
-      snapshotBandwidth === undefined ? undefined : parseBandwidthArgument("snapshot-bandwidth", snapshotBandwidth),
-  };
-  const now = await admin.setLimits(omitUndefinedProperties(limits), {
-    reset: flags.reset === true,
-    ...adminRequestOptions(flags),
-  });
-  const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate } = now;
-  if (output.json) {
-    output.object(now);
-    return;
-  }
-  output.table(
-    ["AT A TIME", "IN ALL", "PER HOST"],
-    [
-      ["copies of replicas", copies, copiesPerHost],
-      ["restarts", "", restartsPerHost],
-      ["requests", "", requestsPerHost],
-      ["snapshot bandwidth", "", rate === 0 ? "its own setting" : `${byteSizeText(rate)}/s`],
-    ],
-  );
-}
+export const confirmDeployment = command("confirm", {
+  help: "let a new deployment serve calls, although backupDir has backups of an earlier one",
+  flags: {
+    successorOf: text("<ids>", "also let the running clients of these deployments move to this one"),
+    ...PLANNED,
+  },
+  async run({ output, admin }, { successorOf: ids, reason, dryRun }) {
+    const successorOf = ids?.split(",").map((id) => parseIdArgument("--successor-of", id.trim())) ?? [];
+    const plan = await admin.confirmDeployment({ successorOf, reason, dryRun });
+    await printPlan(output, { dryRun, plan: plan.length > 0 ? plan : ["there is nothing to confirm"] });
+  },
+});

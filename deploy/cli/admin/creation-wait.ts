@@ -1,16 +1,9 @@
 /** Implements `--wait` for the commands that create shards. The command waits until each shard has a leader. */
-import type { Command } from "commander";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { CliContext } from "../common/call.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-
-/** These flags decide whether a command waits until its new shards have a leader. */
-export interface WaitFlags {
-  readonly wait?: boolean;
-  readonly dryRun?: boolean;
-}
 
 interface NewShard {
   readonly shardId: number;
@@ -27,15 +20,11 @@ const POLL_MS = 100;
  */
 const BETWEEN_MASTERS: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT"];
 
-/** Adds the options --wait and --no-wait to a command. `until` completes the help text "wait until …". */
-export function withWaitFlags(command: Command, until: string): Command {
-  return command
-    .option("--wait", `wait until ${until} (the default in a terminal)`)
-    .option("--no-wait", "return as soon as the masters have recorded the request (the default in scripts)");
-}
-
-export function shouldWait(output: Output, { wait, dryRun }: WaitFlags): boolean {
-  return dryRun !== true && (wait ?? (process.stdout.isTTY === true && !output.json));
+export function shouldWait(
+  output: Output,
+  { wait, noWait, dryRun }: Record<"wait" | "noWait" | "dryRun", boolean>,
+): boolean {
+  return !dryRun && !noWait && (wait || (process.stdout.isTTY === true && !output.json));
 }
 
 /**

@@ -2,6 +2,7 @@
  * `drumline data …`: tools for the data directories of stopped hosts (nodehost/tools). Unless --yes is given, a command
  * that changes data is only a dry run.
  */
+
 import { SingleBar } from "cli-progress";
 import {
   checkDisk,
@@ -14,35 +15,22 @@ import {
   type ShrinkReport,
   shrinkToSurvivors,
 } from "../../../nodehost/index.js";
-import { OpError } from "../../../shared/errors.js";
+import type { OpError } from "../../../shared/errors.js";
+import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
 import { parseHostPort, splitCommaList } from "../../../shared/input/host-port.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { isUuid } from "../../../shared/types/ids.js";
 import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { parseIdArgument } from "../common/words.js";
+import type { DATA_IMPORT, DATA_PLACE, DATA_RECONFIGURE, DATA_SHRINK } from "../flags/admin.js";
+import type { Flags } from "../flags/flag.js";
 import { confirmationExitCode, isUnconfirmedOrDryRun } from "./changes.js";
 
-/**
- * The flags that locate a host's data and log directories. Every `drumline data` command has them, except `checkdisk`.
- */
-export interface DataDirectoryFlags {
-  readonly data: string;
-  readonly walDir?: string;
-}
-
-/** The flags of `drumline data shrink`, which makes a surviving replica the only member of its shard. */
-export interface ShrinkMembershipFlags extends DataDirectoryFlags {
-  readonly shard: string;
-  readonly replica?: string;
-  readonly target?: string;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
 /** Prints what a stopped host's data directory contains. Returns exit code 1 if the directory has a problem. */
-export async function runInspect(output: Output, flags: DataDirectoryFlags): Promise<number> {
+export async function runInspect(output: Output, flags: Flags<typeof DATA_PLACE>): Promise<number> {
   const found = await inspectData(placeOf(flags));
   const code = found.problems.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
   if (output.json) {
@@ -90,12 +78,11 @@ export async function runInspect(output: Output, flags: DataDirectoryFlags): Pro
 /**
  * Recovers a shard that has lost its quorum, by shrinking the shard's membership in a stopped host's data directory.
  */
-export async function runShrink(output: Output, flags: ShrinkMembershipFlags): Promise<number> {
+export async function runShrink(output: Output, flags: Flags<typeof DATA_SHRINK>): Promise<number> {
   const report = await shrinkToSurvivors({
     ...placeOf(flags),
-    shardId: parseIdArgument("shard", flags.shard),
-    ...(flags.replica === undefined ? {} : { replicaId: parseIdArgument("replica", flags.replica) }),
-    ...(flags.target === undefined ? {} : { target: flags.target }),
+    shardId: flags.shard,
+    ...omitUndefined({ replicaId: flags.replica, target: flags.target }),
     dryRun: isUnconfirmedOrDryRun(flags),
   });
   if (output.json) {
@@ -122,36 +109,26 @@ function shrinkText(report: ShrinkReport): string[] {
   ];
 }
 
-export interface ReconfigureShardFlags extends DataDirectoryFlags {
-  readonly shard: string;
-  readonly survivors?: string;
-  readonly members?: string;
-  readonly force?: boolean;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
 /**
  * Runs `drumline data reconfigure`, which gives a shard new members in a stopped host's data directory. Resolves to the
  * exit code.
  */
-export async function runReconfigure(output: Output, flags: ReconfigureShardFlags): Promise<number> {
-  const place = { ...placeOf(flags), shardId: parseIdArgument("shard", flags.shard) };
-  if (flags.survivors === undefined && flags.members === undefined && flags.yes !== true) {
+export async function runReconfigure(output: Output, flags: Flags<typeof DATA_RECONFIGURE>): Promise<number> {
+  const place = { ...placeOf(flags), shardId: flags.shard };
+  if (flags.survivors === undefined && flags.members === undefined && !flags.yes) {
     const survivor = await describeSurvivor(place);
-    if (output.json) output.object({ survivor });
-    else output.line(survivor);
+    output.result({ survivor }, survivor);
     return EXIT_CODES.ok;
   }
   if (flags.survivors === undefined || flags.members === undefined) {
     const todo = "with --data and --shard alone, the command prints a host's token for --survivors";
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected both --survivors and --members; ${todo}`);
+    throw invalidArgument(`expected both --survivors and --members; ${todo}`);
   }
   const report = await reconfigureShard({
     ...place,
     survivors: splitCommaList(flags.survivors),
     members: parseMembersFlag(flags.members),
-    force: flags.force === true,
+    force: flags.force,
     dryRun: isUnconfirmedOrDryRun(flags),
   });
   if (output.json) output.object({ ...report, members: Object.fromEntries(report.members) });
@@ -175,26 +152,15 @@ function reconfigureText(report: ReconfigureReport): string[] {
   ];
 }
 
-/** The flags of `drumline data import`. */
-export interface ImportSnapshotFlags extends DataDirectoryFlags {
-  readonly from: string;
-  readonly replica: string;
-  readonly members: string;
-  readonly lineage?: string;
-  readonly replace?: boolean;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
 /** Runs `drumline data import`, which creates a replica from an exported snapshot. Resolves to the exit code. */
-export async function runImport(output: Output, flags: ImportSnapshotFlags): Promise<number> {
+export async function runImport(output: Output, flags: Flags<typeof DATA_IMPORT>): Promise<number> {
   const report = await importSnapshot({
     ...placeOf(flags),
     from: flags.from,
-    replicaId: parseIdArgument("replica", flags.replica),
+    replicaId: flags.replica,
     members: parseMembersFlag(flags.members),
-    ...(flags.lineage === undefined ? {} : { lineage: parseIdArgument("lineage", flags.lineage) }),
-    replace: flags.replace === true,
+    ...omitUndefined({ lineage: flags.lineage }),
+    replace: flags.replace,
     dryRun: isUnconfirmedOrDryRun(flags),
   });
   if (output.json) {
@@ -222,25 +188,21 @@ export function parseMembersFlag(text: string): Map<number, string> {
   for (const part of splitCommaList(text)) {
     const [, id = "", target = ""] = /^(\d+)\s*=\s*(\S+)$/.exec(part) ?? [];
     const wrong = (expected: string): OpError =>
-      new OpError("DL_ERR_INVALID_ARGUMENT", `members has ${JSON.stringify(part)}, expected ${expected}`);
+      invalidArgument(`members has ${JSON.stringify(part)}, expected ${expected}`);
     const isTarget = parseHostPort(target) !== undefined || isUuid(target.toLowerCase());
     if (!isTarget || /[;=]/.test(target)) throw wrong("REPLICA=HOST:PORT or REPLICA=HOST-ID, separated by commas");
     const replicaId = parseIdArgument("members", id);
     if (members.has(replicaId)) throw wrong("each replica once");
     members.set(replicaId, isUuid(target.toLowerCase()) ? target.toLowerCase() : target);
   }
-  if (members.size === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "members is empty, expected REPLICA=HOST:PORT");
+  if (members.size === 0) throw invalidArgument("members is empty, expected REPLICA=HOST:PORT");
   return members;
 }
 
-export interface CheckDiskFlags {
-  readonly for: string;
-}
-
-export async function runCheckDisk(output: Output, directory: string, flags: CheckDiskFlags): Promise<number> {
-  const forMs = parseDuration(flags.for);
+export async function runCheckDisk(output: Output, directory: string, duration: string): Promise<number> {
+  const forMs = parseDuration(duration);
   if (forMs === undefined) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `for is ${JSON.stringify(flags.for)}, expected a duration such as 4s`);
+    throw invalidArgument(describeMismatch("for", duration, "a duration such as 4s"));
   }
   const bar = output.json ? undefined : new SingleBar({ format: "{bar} {percentage} %", stream: process.stderr });
   bar?.start(100, 0);
@@ -265,8 +227,8 @@ export async function runCheckDisk(output: Output, directory: string, flags: Che
   return code;
 }
 
-function placeOf(flags: DataDirectoryFlags): { readonly dataDir: string; readonly walDir?: string } {
-  return { dataDir: flags.data, ...(flags.walDir === undefined ? {} : { walDir: flags.walDir }) };
+function placeOf({ data, walDir }: Flags<typeof DATA_PLACE>) {
+  return { dataDir: data, ...omitUndefined({ walDir }) };
 }
 
 function membersText({ voters, nonVotings, witnesses, joint }: Membership): string {
@@ -281,5 +243,5 @@ function plain(m: Membership): object {
   const { lineage, configChangeIndex, voters, nonVotings, witnesses, removed, joint } = m;
   const members = (group: ReadonlyMap<number, string>): object => Object.fromEntries(group);
   const groups = { voters: members(voters), nonVotings: members(nonVotings), witnesses: members(witnesses) };
-  return { lineage, configChangeIndex, ...groups, removed: [...removed], ...(joint && { joint }) };
+  return { lineage, configChangeIndex, ...groups, removed: [...removed], joint };
 }

@@ -5,41 +5,42 @@
 
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pick } from "../../../shared/pick.js";
 import { wouldRaiseQuorum } from "../../../shared/types/quorum.js";
 import type { CliContext } from "../common/call.js";
-import {
-  type AdminRequestFlags,
-  adminRequestOptions,
-  finishIrreversibleCommand,
-  isUnconfirmedOrDryRun,
-  printPlan,
-} from "./changes.js";
+import { command } from "../flags/command.js";
+import { PLANNED, type PlannedFlags, YES } from "../flags/common.js";
+import { toggle } from "../flags/flag.js";
+import { type Confirmation, finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan } from "./changes.js";
 import { versionAndLevelText } from "./show.js";
 
-export interface MasterChangeFlags extends AdminRequestFlags {
-  readonly wait?: boolean;
-  /** True if `--timeout` was given. It then also limits the wait of `master replace`. */
-  readonly hasTimeout?: boolean;
-}
-
 const POLL_MS = 500;
-/** By default, `master replace` waits this long for the operator to start the new master, and for it to catch up. */
+/** Without --timeout, `master replace` waits this long for the new master to be started, and to catch up. */
 const REPLACE_WAIT_MS = 600_000;
+const WAIT = toggle("wait until the new master is a voter");
 
-export async function addMaster(call: CliContext, word: string, flags: MasterChangeFlags): Promise<void> {
-  const raftAddress = addressOf(word);
-  await change(call, { action: "add", raftAddress, flags });
-  if (flags.dryRun === true) return;
-  call.output.note(`start it${howToStart(raftAddress)}`);
-  call.output.note("and add it to the masters setting in drumline.yaml on all masters and hosts");
-  if (flags.wait === true) await untilVoter(call, raftAddress, call.timeoutMs);
-}
+export const addMaster = command("add <address>", {
+  help: "add a master by its Raft address (host:port or port); start it afterwards",
+  flags: { ...PLANNED, wait: WAIT, yes: toggle("accepted for symmetry with remove and replace; not needed") },
+  async run(call, word, flags) {
+    const raftAddress = addressOf(word);
+    await change(call, { action: "add", raftAddress, flags });
+    if (flags.dryRun) return;
+    call.output.note(`start it${howToStart(raftAddress)}`);
+    call.output.note("and add it to the masters setting in drumline.yaml on all masters and hosts");
+    if (flags.wait) await untilVoter(call, raftAddress, call.timeoutMs);
+  },
+});
 
-export async function removeMaster(call: CliContext, word: string, flags: MasterChangeFlags): Promise<number> {
-  await change(call, { action: "remove", raftAddress: addressOf(word), flags: confirmed(flags) });
-  return finishIrreversibleCommand(call.output, flags);
-}
+export const removeMaster = command("remove <address>", {
+  help: "remove a master permanently (without --yes: only show the effect, and fail)",
+  flags: { ...PLANNED, yes: YES },
+  async run(call, word, flags) {
+    await change(call, { action: "remove", raftAddress: addressOf(word), flags: confirmed(flags) });
+    return finishIrreversibleCommand(call.output, flags);
+  },
+});
 
 /**
  * Replaces a master. The order of the steps depends on the case:
@@ -51,47 +52,47 @@ export async function removeMaster(call: CliContext, word: string, flags: Master
  * - If the address is the same, as after the loss of a disk, the old master is removed first, because an address can
  *   belong to only one member.
  */
-export async function replaceMaster(
-  call: CliContext,
-  words: { readonly old: string; readonly next: string | undefined },
-  flags: MasterChangeFlags,
-): Promise<number> {
-  const old = addressOf(words.old);
-  const next = addressOf(words.next ?? words.old);
-  const given = confirmed(flags);
-  const add = { action: "add", raftAddress: next, flags: given };
-  const remove = { action: "remove", raftAddress: old, flags: given };
-  const dry = given.dryRun === true;
-  const waitMs = flags.hasTimeout === true ? call.timeoutMs : REPLACE_WAIT_MS;
-  if (next === old) {
-    await change(call, remove);
-    if (dry)
-      await printPlan(call.output, {
-        dryRun: true,
-        plan: [`${next} is added under a new id, without a vote at first`],
-      });
-    else await change(call, add);
-    call.output.note(`then start it${howToStart(next)}`);
-    if (!dry && flags.wait === true) await untilVoter(call, next, waitMs);
-  } else {
-    const removesFirst = !(await isPromotedAlready(call, { old, next })) && (await isRemovedFirst(call, old));
-    // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
-    // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
-    const oldId = removesFirst ? undefined : await voterIdAt(call, old);
-    await change(call, oldId === undefined ? add : { ...add, replaces: old });
-    if (removesFirst) await change(call, remove);
-    if (dry && !removesFirst) {
-      await printPlan(call.output, { dryRun: true, plan: [`once it is a voter, ${old} is removed permanently`] });
+export const replaceMaster = command("replace <old> [new]", {
+  help: "replace a master, at another address, or at the same one after its disk was lost",
+  flags: { ...PLANNED, wait: WAIT, yes: YES },
+  async run(call, ...[oldWord, nextWord = oldWord, flags, replace]) {
+    const old = addressOf(oldWord);
+    const next = addressOf(nextWord);
+    const given = confirmed(flags);
+    const add = { action: "add", raftAddress: next, flags: given };
+    const remove = { action: "remove", raftAddress: old, flags: given };
+    const dry = given.dryRun;
+    const waitMs = replace.getOptionValueSourceWithGlobals("timeout") === "default" ? REPLACE_WAIT_MS : call.timeoutMs;
+    if (next === old) {
+      await change(call, remove);
+      if (dry)
+        await printPlan(call.output, {
+          dryRun: true,
+          plan: [`${next} is added under a new id, without a vote at first`],
+        });
+      else await change(call, add);
+      call.output.note(`then start it${howToStart(next)}`);
+      if (!dry && flags.wait) await untilVoter(call, next, waitMs);
+    } else {
+      const removesFirst = !(await isPromotedAlready(call, { old, next })) && (await isRemovedFirst(call, old));
+      // The new master is added without a vote, and the leader promotes it automatically once it has caught up. With
+      // `removesFirst`, that promotion must not raise the quorum, so the old master is removed right after the addition.
+      const oldId = removesFirst ? undefined : await voterIdAt(call, old);
+      await change(call, oldId === undefined ? add : { ...add, replaces: old });
+      if (removesFirst) await change(call, remove);
+      if (dry && !removesFirst) {
+        await printPlan(call.output, { dryRun: true, plan: [`once it is a voter, ${old} is removed permanently`] });
+      }
+      call.output.note(`start the new one${howToStart(next)}`);
+      if (!dry && oldId !== undefined) await untilReplaced(call, { old, oldId, next }, waitMs);
+      else if (!dry) {
+        await untilVoter(call, next, waitMs);
+        if (!removesFirst) await change(call, remove);
+      }
     }
-    call.output.note(`start the new one${howToStart(next)}`);
-    if (!dry && oldId !== undefined) await untilReplaced(call, { old, oldId, next }, waitMs);
-    else if (!dry) {
-      await untilVoter(call, next, waitMs);
-      if (!removesFirst) await change(call, remove);
-    }
-  }
-  return finishIrreversibleCommand(call.output, flags);
-}
+    return finishIrreversibleCommand(call.output, flags);
+  },
+});
 
 /**
  * Returns the last part of the hint that says how to start a new master. The hint names both `drumline serve` and
@@ -130,7 +131,7 @@ async function isPromotedAlready(
   if (!voters.includes(old) || !voters.includes(next)) return false;
   if (replacement !== "") return true;
   const what = `${next} is already a voting master, so it cannot replace ${old}`;
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${what}: name a new master, or run drumline master remove ${old}`);
+  throw invalidArgument(`${what}: name a new master, or run drumline master remove ${old}`);
 }
 
 /** Returns the id of the voter at this address, if there is one. The masters replace a voter themselves. */
@@ -139,47 +140,50 @@ async function voterIdAt({ admin }: CliContext, raftAddress: string): Promise<nu
   return masters.find((m) => m.raftAddress === raftAddress && m.role === "voter")?.replicaId;
 }
 
-export async function showMasters({ output, admin }: CliContext): Promise<void> {
-  const status = await admin.detailed.status();
-  const { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel } = status;
-  const { spares, replacement } = status;
-  const masters = status.masters.map((m) => ({
-    ...pick(m, "replicaId", "raftAddress", "apiAddress"),
-    role: m.isLeader ? "leader" : m.role,
-    ...pick(m, "reachable", "lagEntries", "version", "featureLevel"),
-  }));
-  if (output.json) {
-    const shardZero = { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel };
-    output.object({ ...shardZero, masters, spares, replacement });
-    return;
-  }
-  const leads = leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`;
-  const about = `lineage ${lineage}, membership ${configChangeIndex}, feature level ${featureLevel}`;
-  output.line(`deployment ${deploymentId}: ${leads}; ${about}`);
-  output.table(
-    ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "BEHIND", "VERSION"],
-    masters.map((m) => {
-      const reachable = m.reachable ? "yes" : "no";
-      return [m.replicaId, m.raftAddress, m.apiAddress, m.role, reachable, m.lagEntries, versionAndLevelText(m)];
-    }),
-  );
-  for (const { raftAddress, state } of spares) output.line(`spare ${raftAddress}: ${state}`);
-  if (replacement !== "") output.line(`replacement: ${replacement}`);
-}
+export const showMasters = command("status", {
+  help: "show all masters: leader, voters, and how far each has caught up",
+  async run({ output, admin }) {
+    const status = await admin.detailed.status();
+    const { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel } = status;
+    const { spares, replacement } = status;
+    const masters = status.masters.map((m) => ({
+      ...pick(m, "replicaId", "raftAddress", "apiAddress"),
+      role: m.isLeader ? "leader" : m.role,
+      ...pick(m, "reachable", "lagEntries", "version", "featureLevel"),
+    }));
+    if (output.json) {
+      const shardZero = { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel };
+      output.object({ ...shardZero, masters, spares, replacement });
+      return;
+    }
+    const leads = leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`;
+    const about = `lineage ${lineage}, membership ${configChangeIndex}, feature level ${featureLevel}`;
+    output.line(`deployment ${deploymentId}: ${leads}; ${about}`);
+    output.table(
+      ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "BEHIND", "VERSION"],
+      masters.map((m) => {
+        const reachable = m.reachable ? "yes" : "no";
+        return [m.replicaId, m.raftAddress, m.apiAddress, m.role, reachable, m.lagEntries, versionAndLevelText(m)];
+      }),
+    );
+    for (const { raftAddress, state } of spares) output.line(`spare ${raftAddress}: ${state}`);
+    if (replacement !== "") output.line(`replacement: ${replacement}`);
+  },
+});
 
 interface Change {
   readonly action: string;
   readonly raftAddress: string;
-  readonly flags: AdminRequestFlags;
+  readonly flags: PlannedFlags;
   readonly replaces?: string;
 }
 
 async function change({ output, admin }: CliContext, { action, raftAddress, flags, replaces }: Change): Promise<void> {
-  const options = adminRequestOptions(flags);
+  const options = pick(flags, "reason", "dryRun");
   const { replicaId, changed, plan } = await (replaces === undefined
     ? admin[action === "add" ? "addMaster" : "removeMaster"](raftAddress, options)
     : admin.replaceMaster(replaces, raftAddress, options));
-  await printPlan(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
+  await printPlan(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun, plan });
 }
 
 /**
@@ -192,8 +196,10 @@ async function untilVoter({ output, admin }: CliContext, raftAddress: string, wa
     const { masters } = await admin.detailed.status();
     const found = masters.find((m) => m.raftAddress === raftAddress);
     if (found?.role === "voter") {
-      if (output.json) output.object({ event: "voter", raftAddress, replicaId: found.replicaId });
-      else output.line(`master ${found.replicaId} at ${raftAddress} votes`);
+      output.result(
+        { event: "voter", raftAddress, replicaId: found.replicaId },
+        `master ${found.replicaId} at ${raftAddress} votes`,
+      );
       return;
     }
     if (performance.now() > endMs) {
@@ -237,7 +243,7 @@ async function untilReplaced(
   });
 }
 
-function confirmed(flags: MasterChangeFlags): AdminRequestFlags {
+function confirmed(flags: PlannedFlags & Confirmation): PlannedFlags {
   return { ...flags, dryRun: isUnconfirmedOrDryRun(flags) };
 }
 

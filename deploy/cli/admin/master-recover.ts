@@ -5,34 +5,23 @@
  * operator runs the command with `--confirm`. At that point the masters take over (adopt) the shards that were created
  * after the backup, and plan repairs and moves again. Further masters are added with `drumline master add`.
  */
+
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { MASTERS_EXCERPT_APP } from "../../../master/backup/index.js";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
 import { advertisedAddressesOf } from "../../../shared/config/index.js";
-import { invalidArgument } from "../../../shared/input/arguments.js";
+import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { CliContext } from "../common/call.js";
-import { type Flags, loadSettings } from "../common/settings.js";
-import {
-  type AdminRequestFlags,
-  finishIrreversibleCommand,
-  isUnconfirmedOrDryRun,
-  printPlan,
-  reasonOptionOfFlags,
-} from "./changes.js";
+import { loadSettings, type SettingFlags } from "../common/settings.js";
+import type { MASTER_RECOVER } from "../flags/admin.js";
+import type { Flags } from "../flags/flag.js";
+import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan } from "./changes.js";
 
-/** The flags of `drumline master recover`. */
-export interface RecoverMastersFlags extends AdminRequestFlags {
-  readonly from?: string;
-  readonly survivor?: boolean;
-  readonly confirm?: boolean;
-  readonly lineage?: string;
-  /** The deployment id, for --confirm. If it is given, the operator is not prompted to type it. */
-  readonly deployment?: string;
-}
+type RecoverMastersFlags = Flags<typeof MASTER_RECOVER>;
 
 /**
  * Runs `drumline master recover` with --from, --survivor or --confirm. `settings` configures the master that will run
@@ -41,17 +30,21 @@ export interface RecoverMastersFlags extends AdminRequestFlags {
 export async function recoverMasters(
   call: CliContext,
   flags: RecoverMastersFlags,
-  settings: Flags,
+  settings: SettingFlags,
 ): Promise<number | undefined> {
-  const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
+  const ways = [flags.from !== undefined, flags.survivor, flags.confirm].filter(Boolean).length;
   if (ways !== 1) throw invalidArgument("specify one of --from <backup>, --survivor, --confirm");
-  if (flags.survivor === true) return await shrink(call, flags, settings);
+  if (flags.survivor) return await shrink(call, flags, settings);
   if (flags.from !== undefined) return await rebuild(call, flags, settings);
   await confirm(call, flags);
   return undefined;
 }
 
-async function rebuild({ output, configPath }: CliContext, flags: RecoverMastersFlags, given: Flags): Promise<number> {
+async function rebuild(
+  { output, configPath }: CliContext,
+  flags: RecoverMastersFlags,
+  given: SettingFlags,
+): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
   const { raftAddress } = advertisedAddressesOf(values);
   const named = flags.from ?? "";
@@ -89,7 +82,11 @@ async function freeId(from: string): Promise<number> {
 const IDS_APART = 1_000;
 const NEXT = "start it with drumline master, review its status, then run: drumline master recover --confirm";
 
-async function shrink({ output, configPath }: CliContext, flags: RecoverMastersFlags, given: Flags): Promise<number> {
+async function shrink(
+  { output, configPath }: CliContext,
+  flags: RecoverMastersFlags,
+  given: SettingFlags,
+): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
   const dryRun = isUnconfirmedOrDryRun(flags);
   const report = await shrinkToSurvivors({ dataDir: values.data, shardId: MASTER_SHARD_ID, dryRun });
@@ -108,10 +105,10 @@ async function shrink({ output, configPath }: CliContext, flags: RecoverMastersF
  * deployment.
  */
 async function confirm({ output, admin }: CliContext, flags: RecoverMastersFlags): Promise<void> {
-  const preview = await admin.confirmRecovery({ dryRun: true, ...reasonOptionOfFlags(flags) });
+  const preview = await admin.confirmRecovery({ dryRun: true, reason: flags.reason });
   const { deploymentId, lineage } = preview;
   const summary = { deploymentId, lineage };
-  if (flags.dryRun === true) {
+  if (flags.dryRun) {
     await printPlan(output, { ...summary, dryRun: true, plan: preview.plan });
     return;
   }
@@ -120,18 +117,17 @@ async function confirm({ output, admin }: CliContext, flags: RecoverMastersFlags
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
   if (typed !== String(deploymentId))
     throw invalidArgument(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
-  const reply = await admin.confirmRecovery({ deploymentId, lineage, ...reasonOptionOfFlags(flags) });
-  if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
-  else
-    output.line(
-      reply.confirmed
-        ? "confirmed: the masters resume scheduling; add more masters with drumline master add"
-        : "nothing to do",
-    );
+  const reply = await admin.confirmRecovery({ deploymentId, lineage, reason: flags.reason });
+  output.result(
+    { ...summary, confirmed: reply.confirmed, plan: reply.plan },
+    reply.confirmed
+      ? "confirmed: the masters resume scheduling; add more masters with drumline master add"
+      : "nothing to do",
+  );
 }
 
 function count(name: string, text: string): number {
   const value = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(value)) return value;
-  throw invalidArgument(`${name} is ${JSON.stringify(text)}, expected a number`);
+  throw invalidArgument(describeMismatch(name, text, "a number"));
 }

@@ -19,18 +19,9 @@ import { ask } from "../common/ask.js";
 import type { CliContext } from "../common/call.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { POLL_MS } from "../common/output.js";
-import { parseCountArgument } from "../common/words.js";
-import { type AdminRequestFlags, printPlan, reasonOptionOfFlags } from "./changes.js";
-
-/** The command-line flags of `drumline recover`. */
-export interface RecoverShardFlags extends Omit<AdminRequestFlags, "yes"> {
-  readonly survivor?: string;
-  readonly giveUp?: string;
-  readonly out?: string;
-  readonly plan?: string;
-  /** The plan's hash, as printed by a dry run. Passing the hash confirms that plan without a prompt. */
-  readonly yes?: string;
-}
+import type { RECOVER } from "../flags/admin.js";
+import type { Flags } from "../flags/flag.js";
+import { printPlan } from "./changes.js";
 
 interface Choice {
   readonly shard: string;
@@ -43,22 +34,22 @@ const FILE_VERSION = 1;
 export async function recoverShards(
   call: CliContext,
   words: readonly string[],
-  flags: RecoverShardFlags,
+  flags: Flags<typeof RECOVER>,
 ): Promise<number> {
   const { output, admin } = call;
   const file = flags.plan === undefined ? undefined : await readPlan(flags.plan, words);
-  const asked = file?.shards ?? choicesOf(words, flags);
+  const asked = file?.shards ?? choicesOf(words, flags.survivor);
   const giveUp = flags.giveUp?.split(",") ?? [];
   const preview = await admin.recoverShards({
     giveUp,
     ...(asked.length > 0 && { shards: asked }),
     dryRun: true,
-    ...reasonOptionOfFlags(flags),
+    reason: flags.reason,
   });
   const shown = { ...preview, dryRun: true };
   if (flags.out !== undefined) await writePlan(flags.out, preview);
   const { notNow } = preview;
-  const isPlanOnly = flags.dryRun === true || flags.out !== undefined;
+  const isPlanOnly = flags.dryRun || flags.out !== undefined;
   const isEmpty = preview.shards.length === 0;
   if (isPlanOnly || isEmpty || !output.json) await printPlan(output, shown);
   if (!output.json) for (const reason of notNow) output.line(notNowText(reason));
@@ -75,10 +66,10 @@ export async function recoverShards(
   else if (flags.yes !== planHash) throw invalidArgument(`--yes is ${flags.yes}, the plan file has ${planHash}`);
   // Request exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
   const shards = preview.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
-  const reply = await admin.recoverShards({ shards, giveUp, planHash, ...reasonOptionOfFlags(flags) });
+  const reply = await admin.recoverShards({ shards, giveUp, planHash, reason: flags.reason });
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
   await untilEnded(call, operations);
-  if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(operations.values()));
+  if (flags.wait) await waitUntilFullyReplicated(call, new Set(operations.values()));
   if (output.json) output.object({ ...reply, notNow, dryRun: false });
   return reportUnrecovered(call, notNow.length);
 }
@@ -96,8 +87,7 @@ function reportUnrecovered({ output }: CliContext, count: number): number {
   return EXIT_CODES.failed;
 }
 
-function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {
-  const survivor = flags.survivor === undefined ? 0 : parseCountArgument("survivor", flags.survivor);
+function choicesOf(words: readonly string[], survivor = 0): Choice[] {
   if (survivor !== 0 && words.length !== 1)
     throw invalidArgument("--survivor applies to a single shard: specify the shard");
   return words.map((shard) => ({ shard, survivor }));

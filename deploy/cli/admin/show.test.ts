@@ -1,15 +1,15 @@
 /** Tests the output of `drumline status` and `drumline host list`. */
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { Access } from "../../../shared/access/index.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
-import type { CliContext } from "../common/call.js";
+import { runCommand } from "../../../test/kit/run-command.js";
 import { Output } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
 import { removeHosts } from "./changes.js";
 import { listShards, showShard } from "./shard.js";
-import { controlSignatureStatusText, type HostListFlags, showHosts, showStatus } from "./show.js";
+import { controlSignatureStatusText, showHosts, showStatus } from "./show.js";
 
 /** Keeps the lines that a command prints. */
 class Printed extends Output {
@@ -42,7 +42,7 @@ test("shard list --sort shows the load, the highest first; shard show adds the p
   const admin = fakeMasters(t, () => ({ shards, hosts: [], revision: 1, nextShardId: 0 }));
   const orderBy = async (sort: string): Promise<string> => {
     const output = new Printed();
-    await listShards(output, admin, { sort });
+    await runCommand(listShards, { output, admin }, [], { sort });
     return output.lines.slice(1).join("\n");
   };
   assert.match(await orderBy("writes"), /^3 .* 1500 +0 +150 kB +-\n1 .* e5cebd43 +0 +9 +0 B +2\.5 GB\n2 /);
@@ -51,26 +51,21 @@ test("shard list --sort shows the load, the highest first; shard show adds the p
   await assert.rejects(orderBy("heat"), /sort is "heat", expected writes, reads or size/);
   const one = { ...shards[0], hosts: [], reason: "healthy", replicas: [replicas[0], { replicaId: 2, copy }] };
   const output = new Printed();
-  await showShard(
-    output,
-    fakeMasters(t, () => one),
-    "1",
-  );
+  await runCommand(showShard, { output, admin: fakeMasters(t, () => one) }, ["1"]);
   assert.match(output.lines.join("\n"), /load: 0 writes\/s, 9 reads\/s, 0 B\/s; size: 2\.5 GB\n/);
   assert.match(output.lines.at(-1) ?? "", / 12 MB of 400 MB, about 2 min left$/);
 });
 
 const HOST = { hostId: "e5cebd43-0000-4000-8000-00000000000a", state: "up", version: "0.2.0", featureLevel: 2 };
 
-function callWith(t: TestContext, output: Output, hosts: readonly object[]): CliContext {
-  const admin = fakeMasters(t, () => ({ hosts, revision: 1 }));
-  return { output, admin, access: new Access({}), configPath: undefined, timeoutMs: 1 };
+function callWith(t: TestContext, output: Output, hosts: readonly object[]) {
+  return { output, admin: fakeMasters(t, () => ({ hosts, revision: 1 })) };
 }
 
 /** Lines of `host list` for these hosts. */
-async function listed(t: TestContext, hosts: readonly object[], flags?: HostListFlags): Promise<readonly string[]> {
+async function listed(t: TestContext, hosts: readonly object[], flags = {}): Promise<readonly string[]> {
   const output = new Printed();
-  await showHosts(callWith(t, output, hosts), flags);
+  await runCommand(showHosts, callWith(t, output, hosts), [], flags);
   return output.lines;
 }
 
@@ -82,7 +77,7 @@ test("host list --json has the load and the start of each host", async (t) => {
     }
   })(true);
   const host = { hostId: "h", version: "0.2.0", startedAtMs: 5, load: { writesPerSecond: 7, writeMicros: 1_200 } };
-  await showHosts(callWith(t, output, [host]));
+  await runCommand(showHosts, callWith(t, output, [host]));
   const [printed] = objects as { hosts: { writesPerSecond: number; writeMicros: number; startedAtMs: number }[] }[];
   const [{ writesPerSecond, writeMicros, startedAtMs } = assert.fail()] = printed?.hosts ?? [];
   assert.deepEqual([writesPerSecond, writeMicros, startedAtMs], [7, 1_200, 5]);
@@ -165,7 +160,7 @@ test("host remove says that the certificate stays valid, if there are certificat
     const call = callWith(t, output, [HOST]);
     t.mock.method(call.admin, "removeHosts", async () => []);
     t.mock.method(call.admin.detailed, "status", async () => ({ certificates }));
-    await removeHosts(call, [HOST.hostId], { yes: true });
+    await runCommand(removeHosts, call, [[HOST.hostId]], { yes: true });
     assert.equal(/keeps the role admin/.test(notes.join()), certificates !== undefined);
   }
 });

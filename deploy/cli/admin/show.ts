@@ -4,10 +4,10 @@ import { wantedHostStateText } from "../../../master/views/host-wanted.js";
 import type { DetailedStatus, MasterClient, MasterEvent, MasterOperation } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { pick } from "../../../shared/pick.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
-import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { createHostNameOrShortIdReplacer, fetchHostNameOrShortIdReplacer } from "../common/host-names.js";
@@ -15,7 +15,10 @@ import { buildMachineTableRows, groupHostsByMachine, MACHINE_COLUMNS } from "../
 import { colourOfLevel, createColouredStateCell, type Output, UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
 import { parsePastTime } from "../common/time.js";
-import { omitUndefinedProperties, parseIdArgument } from "../common/words.js";
+import { parseIdArgument } from "../common/words.js";
+import { command } from "../flags/command.js";
+import { parsed, text, toggle } from "../flags/flag.js";
+import { notZero, ONCE } from "../flags/rules.js";
 
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
@@ -135,40 +138,39 @@ export function controlSignatureStatusText(
   return `${meaning}; in the last minute from ${[...shown, ...more].join(", ")}`;
 }
 
-export interface HostListFlags {
-  /** Show machines instead of hosts. */
-  readonly machines?: boolean;
-}
-
-export async function showHosts({ output, admin }: CliContext, flags: HostListFlags = {}): Promise<void> {
-  const { hosts, revision } = await admin.detailed.hosts();
-  if (output.json) {
-    const machines = [...groupHostsByMachine(hosts)].map(([name, own]) => ({
-      name,
-      hostIds: own.map((h) => h.hostId),
-    }));
-    output.object({ hosts, revision, ...(flags.machines === true ? { machines } : {}) });
-    return;
-  }
-  const named = createHostNameOrShortIdReplacer(hosts);
-  const explained = hosts.map((h) => {
-    return { ...h, why: named([wantedHostStateText(h), h.reason].filter((text) => text !== "").join("; ")) };
-  });
-  if (flags.machines === true) {
-    output.table(MACHINE_COLUMNS, buildMachineTableRows(explained));
-    return;
-  }
-  output.table(
-    ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "DISK", "HEAP", "HEARD", "VERSION", "WHY"],
-    [...groupHostsByMachine(explained).values()].flat().map((h) => {
-      const heard = `${decimalDurationText(h.silentMs)} ago`;
-      const who = [named(h.hostId), createColouredStateCell(h.state), h.raftAddress, apiText(h)];
-      const disk = usageText(h.diskUsedBytes, h.diskUsedBytes + h.diskFreeBytes);
-      const heap = usageText(h.heapUsedBytes, h.heapLimitBytes);
-      return [...who, h.replicas, h.leaders, disk, heap, heard, versionAndLevelText(h), h.why];
-    }),
-  );
-}
+export const showHosts = command("list", {
+  help: "list all hosts with their states and problems",
+  flags: { machines: toggle("one row for each machine, which may run several hosts") },
+  async run({ output, admin }, flags) {
+    const { hosts, revision } = await admin.detailed.hosts();
+    if (output.json) {
+      const machines = [...groupHostsByMachine(hosts)].map(([name, own]) => ({
+        name,
+        hostIds: own.map((h) => h.hostId),
+      }));
+      output.object({ hosts, revision, ...(flags.machines && { machines }) });
+      return;
+    }
+    const named = createHostNameOrShortIdReplacer(hosts);
+    const explained = hosts.map((h) => {
+      return { ...h, why: named([wantedHostStateText(h), h.reason].filter((text) => text !== "").join("; ")) };
+    });
+    if (flags.machines) {
+      output.table(MACHINE_COLUMNS, buildMachineTableRows(explained));
+      return;
+    }
+    output.table(
+      ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "DISK", "HEAP", "HEARD", "VERSION", "WHY"],
+      [...groupHostsByMachine(explained).values()].flat().map((h) => {
+        const heard = `${decimalDurationText(h.silentMs)} ago`;
+        const who = [named(h.hostId), createColouredStateCell(h.state), h.raftAddress, apiText(h)];
+        const disk = usageText(h.diskUsedBytes, h.diskUsedBytes + h.diskFreeBytes);
+        const heap = usageText(h.heapUsedBytes, h.heapLimitBytes);
+        return [...who, h.replicas, h.leaders, disk, heap, heard, versionAndLevelText(h), h.why];
+      }),
+    );
+  },
+});
 
 /** Formats how full a disk or a heap is. */
 function usageText(usedBytes: number, limitBytes: number): string {
@@ -194,38 +196,39 @@ export function versionAndLevelText({ version, featureLevel }: Build): string {
   return version === "" ? "-" : `${version}/${featureLevel}`;
 }
 
-/** The flags of `drumline op list`. */
-export interface OperationListFlags {
-  readonly all?: boolean;
-  readonly shard?: string;
-}
+const ONE_SHARD = [notZero("expected the id or the name of a shard; leave it out to see all shards"), ONCE];
 
-export async function showOperations(output: Output, admin: MasterClient, flags: OperationListFlags): Promise<void> {
-  const shown = await admin.operations({
-    finished: flags.all === true,
-    ...omitUndefinedProperties({ shard: flags.shard }),
-  });
-  if (output.json) {
-    output.object({ operations: shown });
-    return;
-  }
-  const named = await fetchHostNameOrShortIdReplacer(admin);
-  output.table(
-    ["OP", "SHARD", "KIND", "STATE", "STEP", "AGE", "REASON", "DETAIL"],
-    shown.map((o) => {
-      const step = o.state === "open" ? `${o.step + 1}/${o.steps.length} ${(o.steps[o.step] ?? "").split(" ")[0]}` : "";
-      return [
-        o.operationId,
-        o.shardId,
-        o.kind,
-        createColouredStateCell(o.state),
-        step,
-        decimalDurationText(o.ageMs),
-        ...[o.reason, o.detail].map(named),
-      ];
-    }),
-  );
-}
+export const showOperations = command("list", {
+  help: "list operations in progress",
+  flags: {
+    all: toggle("include finished operations"),
+    shard: text("<shard>", "show only the operations of this shard", ...ONE_SHARD),
+  },
+  async run({ output, admin }, { all, shard }) {
+    const shown = await admin.operations(omitUndefined({ finished: all, shard }));
+    if (output.json) {
+      output.object({ operations: shown });
+      return;
+    }
+    const named = await fetchHostNameOrShortIdReplacer(admin);
+    output.table(
+      ["OP", "SHARD", "KIND", "STATE", "STEP", "AGE", "REASON", "DETAIL"],
+      shown.map((o) => {
+        const step =
+          o.state === "open" ? `${o.step + 1}/${o.steps.length} ${(o.steps[o.step] ?? "").split(" ")[0]}` : "";
+        return [
+          o.operationId,
+          o.shardId,
+          o.kind,
+          createColouredStateCell(o.state),
+          step,
+          decimalDurationText(o.ageMs),
+          ...[o.reason, o.detail].map(named),
+        ];
+      }),
+    );
+  },
+});
 
 /** Finds an open or finished operation by its id. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
 async function operationOf(admin: MasterClient, word: string): Promise<MasterOperation> {
@@ -253,111 +256,113 @@ export async function waitForOperation(output: Output, admin: MasterClient, word
 }
 
 /** Prints one operation with its steps and history. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
-export async function showOperation(output: Output, admin: MasterClient, word: string): Promise<void> {
-  const found = await operationOf(admin, word);
-  if (output.json) {
-    output.object(found);
-    return;
-  }
-  await output.learnNames(found);
-  const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
-  const time = state === "open" ? `${decimalDurationText(ageMs)} old` : `took ${decimalDurationText(ageMs)}`;
-  output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${time}`);
-  output.line(`because:  ${output.named(reason)}`);
-  if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);
-  output.line("");
-  const mark = (at: number): string =>
-    state === "open" && at === found.step ? "now" : state === "done" || at < found.step ? "done" : "";
-  output.table(
-    ["STEP", "", "WHAT"],
-    found.steps.map((text, at) => [at + 1, mark(at), output.named(text)]),
-  );
-  output.line("");
-  output.table(
-    ["TIME", "WHAT HAPPENED"],
-    found.history.map((note) => [note.at, output.named(note.text)]),
-  );
-}
+export const showOperation = command("show <operation>", {
+  help: "show the steps and the progress of an operation",
+  async run({ output, admin }, word) {
+    const found = await operationOf(admin, word);
+    if (output.json) {
+      output.object(found);
+      return;
+    }
+    await output.learnNames(found);
+    const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
+    const time = state === "open" ? `${decimalDurationText(ageMs)} old` : `took ${decimalDurationText(ageMs)}`;
+    output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${time}`);
+    output.line(`because:  ${output.named(reason)}`);
+    if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);
+    output.line("");
+    const mark = (at: number): string =>
+      state === "open" && at === found.step ? "now" : state === "done" || at < found.step ? "done" : "";
+    output.table(
+      ["STEP", "", "WHAT"],
+      found.steps.map((text, at) => [at + 1, mark(at), output.named(text)]),
+    );
+    output.line("");
+    output.table(
+      ["TIME", "WHAT HAPPENED"],
+      found.history.map((note) => [note.at, output.named(note.text)]),
+    );
+  },
+});
 
-/** The flags of `drumline events`. */
-export interface EventFlags {
-  readonly after?: string;
-  readonly shard?: string;
-  readonly keyspace?: string;
-  readonly host?: string;
-  readonly since?: string;
-  readonly until?: string;
-}
-
-export async function showEvents(output: Output, admin: MasterClient, flags: EventFlags): Promise<void> {
-  const { after = "0", shard, keyspace, host } = flags;
-  const nowMs = Date.now();
-  const [since, until] = [parsePastTime("--since", flags.since, nowMs), parsePastTime("--until", flags.until, nowMs)];
-  if (since !== undefined && until !== undefined && since > until)
-    throw invalidArgument(`--since ${flags.since} is later than --until ${flags.until}: swap them`);
-  const filters = omitUndefinedProperties({ shard, keyspace, host, since, until });
-  const shown = await admin.events({ after: parseIdArgument("after", after), ...filters });
-  await output.learnNames(shown);
-  if (output.json) {
-    output.object({ events: shown });
-    return;
-  }
-  output.table(
-    ["SEQ", "TIME", "KIND", "SUBJECT", "TEXT"],
-    shown.map((e) => [
-      e.sequence,
-      e.at,
-      e.kind,
-      e.shardId === 0 ? output.named(e.hostId) : shardText(e),
-      output.named(e.text),
-    ]),
-  );
-}
+export const showEvents = command("events", {
+  help: "show recent events",
+  flags: {
+    after: parsed(parseIdArgument, "<sequence>", "show only events after this sequence number"),
+    shard: text("<shard>", "show only events about this shard", ONCE),
+    keyspace: text("<name>", "show only events about this keyspace and its shards", ONCE),
+    host: text("<host>", "show only events about this host", ONCE),
+    since: text("<time>", "show only events since this time, such as 14:05, or 2h for two hours ago"),
+    until: text("<time>", "show only events until this time"),
+  },
+  async run({ output, admin }, { after = 0, ...flags }) {
+    const nowMs = Date.now();
+    const [since, until] = [parsePastTime("--since", flags.since, nowMs), parsePastTime("--until", flags.until, nowMs)];
+    if (since !== undefined && until !== undefined && since > until)
+      throw invalidArgument(`--since ${flags.since} is later than --until ${flags.until}: swap them`);
+    const shown = await admin.events(omitUndefined({ ...flags, after, since, until }));
+    await output.learnNames(shown);
+    if (output.json) {
+      output.object({ events: shown });
+      return;
+    }
+    output.table(
+      ["SEQ", "TIME", "KIND", "SUBJECT", "TEXT"],
+      shown.map((e) => [
+        e.sequence,
+        e.at,
+        e.kind,
+        e.shardId === 0 ? output.named(e.hostId) : shardText(e),
+        output.named(e.text),
+      ]),
+    );
+  },
+});
 
 function shardText({ shardId, shardName }: MasterEvent): string {
   return shardName === "" ? `shard ${shardId}` : `${shardName} (shard ${shardId})`;
 }
 
-/** The flags of `drumline plan`, which shows what the masters are doing, and what blocks them. */
-export interface PlanFlags {
-  readonly dryRun?: boolean;
-  readonly shard?: string;
-}
-
-/** `plan`: prints what the masters plan to do, what they are not doing, and why. */
-export async function showPlan(output: Output, admin: MasterClient, flags: PlanFlags): Promise<void> {
-  const plan = await admin.plan({ dryRun: flags.dryRun === true, ...omitUndefinedProperties({ shard: flags.shard }) });
-  if (output.json) {
-    output.object(plan);
-    return;
-  }
-  await output.learnNames(plan);
-  const { actions, notDone, shards, healthyShards } = plan;
-  for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
-  output.line(
-    `${pluralize(healthyShards, "shard is", "shards are")} healthy, ${pluralize(shards.length, "has", "have")} problems or changes in progress`,
-  );
-  if (shards.length > 0) {
-    output.line("");
-    output.table(
-      ["SHARD", "STATE", "MARGIN", "IS DONE", "IS NOT DONE, AND WHY"],
-      shards.map((s) => [
-        s.shardId,
-        createColouredStateCell(s.health),
-        s.margin,
-        ...[s.doing || "-", s.waiting].map(output.named),
-      ]),
+export const showPlan = command("plan", {
+  help: "show current and blocked actions of the masters, with reasons; changes nothing",
+  flags: {
+    dryRun: toggle("calculate a new plan, as if the scheduler were not paused"),
+    shard: text("<shard>", "show only one shard", ...ONE_SHARD),
+  },
+  async run({ output, admin }, flags) {
+    const plan = await admin.plan(omitUndefined(flags));
+    if (output.json) {
+      output.object(plan);
+      return;
+    }
+    await output.learnNames(plan);
+    const { actions, notDone, shards, healthyShards } = plan;
+    for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
+    output.line(
+      `${pluralize(healthyShards, "shard is", "shards are")} healthy, ${pluralize(shards.length, "has", "have")} problems or changes in progress`,
     );
-  }
-  if (actions.length > 0) {
-    output.line("");
-    output.table(
-      ["ACTION", "SHARD", "HOST", "WHY"],
-      actions.map((a) => [
-        a.kind,
-        a.shardId === 0 ? "-" : a.shardId,
-        ...[a.hostId || "masters", a.reason].map(output.named),
-      ]),
-    );
-  }
-}
+    if (shards.length > 0) {
+      output.line("");
+      output.table(
+        ["SHARD", "STATE", "MARGIN", "IS DONE", "IS NOT DONE, AND WHY"],
+        shards.map((s) => [
+          s.shardId,
+          createColouredStateCell(s.health),
+          s.margin,
+          ...[s.doing || "-", s.waiting].map(output.named),
+        ]),
+      );
+    }
+    if (actions.length > 0) {
+      output.line("");
+      output.table(
+        ["ACTION", "SHARD", "HOST", "WHY"],
+        actions.map((a) => [
+          a.kind,
+          a.shardId === 0 ? "-" : a.shardId,
+          ...[a.hostId || "masters", a.reason].map(output.named),
+        ]),
+      );
+    }
+  },
+});

@@ -1,32 +1,29 @@
 /** Implements `shard split`. Also has helpers that let the `keyspace` commands show splits and wait for them. */
+
 import type { ManagedKeyspace } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { CliContext } from "../common/call.js";
 import { UNLIMITED_WAIT_OPTIONS } from "../common/output.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-import { type AdminRequestFlags, adminRequestOptions, printPlan } from "./changes.js";
-import { waitForOperation } from "./show.js";
+import { command } from "../flags/command.js";
+import { REFUSABLE } from "../flags/common.js";
+import { toggle } from "../flags/flag.js";
+import { followOperation, printPlan } from "./changes.js";
 
-/** The command-line flags of `shard split`. */
-export interface SplitFlags extends AdminRequestFlags {
-  readonly allowPause?: boolean;
-  readonly wait?: boolean;
-}
-
-/** Splits a shard. With --wait the exit code is 1 if the split is aborted. */
-export async function splitShard(
-  { output, admin }: CliContext,
-  shard: string,
-  flags: SplitFlags,
-): Promise<number | undefined> {
-  const dryRun = flags.dryRun === true;
-  const split = await admin.splitShard(shard, { allowPause: flags.allowPause === true, ...adminRequestOptions(flags) });
-  await printPlan(output, { ...split, dryRun });
-  if (dryRun) return undefined;
-  if (flags.wait === true) return await waitForOperation(output, admin, String(split.operationId));
-  output.note(`drumline op wait ${split.operationId} waits for it to finish`);
-  return undefined;
-}
+export const splitShard = command("split <shard>", {
+  help: "split a shard's objects between two new shards; calls to the shard pause during the split",
+  flags: {
+    ...REFUSABLE,
+    allowPause: toggle("allow a pause of more than 5 s"),
+    wait: toggle("wait until the shard is split; exit with 1 if the split is aborted"),
+  },
+  async run(call, shard, { wait, ...options }) {
+    const { dryRun } = options;
+    const split = await call.admin.splitShard(shard, options);
+    await printPlan(call.output, { ...split, dryRun });
+    return dryRun ? undefined : await followOperation(call, split.operationId, wait);
+  },
+});
 
 export async function waitForKeyspaceSplits({ output, admin }: Pick<CliContext, "output" | "admin">, name: string) {
   const waiting = new WaitReporter(output);

@@ -1,50 +1,38 @@
 /** `drumline backup create|wait|list`, and `drumline master backup`, which is an alias of `backup create`. */
+
 import { existsSync } from "node:fs";
 import * as path from "node:path";
 import type { BackupProgress, ListedBackup } from "../../../shared/client/index.js";
-import { errorText, OpError } from "../../../shared/errors.js";
+import { errorText } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { createColouredStateCell, type Output } from "../common/output.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-import { parseCountArgument } from "../common/words.js";
-
-export interface BackupFlags {
-  readonly to?: string;
-  readonly download?: string;
-  readonly keep?: string;
-  readonly mastersOnly?: boolean;
-  readonly shard?: readonly string[];
-  readonly keyspace?: string;
-  readonly stale?: boolean;
-  readonly wait: boolean;
-}
+import type { BACKUP_CREATE } from "../flags/admin.js";
+import type { Flags } from "../flags/flag.js";
 
 /** Starts a backup, or downloads one. Returns exit code 1 if the backup is incomplete. */
-export async function createBackup(call: CliContext, flags: BackupFlags): Promise<number> {
+export async function createBackup(call: CliContext, flags: Flags<typeof BACKUP_CREATE>): Promise<number> {
   const { output, admin } = call;
-  const mastersOnly = flags.mastersOnly === true;
-  const stale = flags.stale === true;
-  const { shard: shards, keyspace } = flags;
-  const only = { ...(shards && { shards }), ...(keyspace !== undefined && { keyspace }) };
+  const { mastersOnly, stale, shard: shards, keyspace, to = "", keep = 0 } = flags;
+  const only = omitUndefined({ shards, keyspace });
   if (flags.download !== undefined) {
     const { download } = await import("./download.js");
     return report(output, await download(call, flags.download, { mastersOnly, stale, ...only }, progressOn(output)));
   }
-  if (stale) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--stale needs --download, which no later backup prunes");
-  const begun = await admin.backups.begin({
-    to: flags.to ?? "",
-    keep: parseCountArgument("keep", flags.keep ?? "0"),
-    mastersOnly,
-    ...only,
-  });
+  if (stale) throw invalidArgument("--stale needs --download, which no later backup prunes");
+  const begun = await admin.backups.begin({ to, keep, mastersOnly, ...only });
   if (!begun.running) return report(output, begun);
-  if (flags.wait) return await waitForBackup(call, begun.id);
+  if (!flags.noWait) return await waitForBackup(call, begun.id);
   const { id, directory } = begun;
-  if (output.json) output.object({ id, directory, running: true });
-  else output.line(escapeControlChars(`backup ${id} goes to ${directory}; follow it with drumline backup wait ${id}`));
+  output.result(
+    { id, directory, running: true },
+    escapeControlChars(`backup ${id} goes to ${directory}; follow it with drumline backup wait ${id}`),
+  );
   return EXIT_CODES.ok;
 }
 
@@ -115,11 +103,11 @@ async function backupsIn(call: CliContext, directory: string | undefined): Promi
   if (directory === undefined) return await backupsOfMasters(call);
   if (!existsSync(directory)) {
     if (path.isAbsolute(directory)) return await backupsOfMasters(call, directory);
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory ${JSON.stringify(directory)} is not found`);
+    throw invalidArgument(`directory ${JSON.stringify(directory)} is not found`);
   }
   const { listStoredBackups } = await import("../../../master/backup/index.js");
   const { createRealFiles } = await import("../../../shared/files/real-files.js");
   return await listStoredBackups(createRealFiles(), path.resolve(directory)).catch((error: unknown) => {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} cannot be read: ${errorText(error)}`);
+    throw invalidArgument(`${directory} cannot be read: ${errorText(error)}`);
   });
 }

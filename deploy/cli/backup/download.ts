@@ -4,6 +4,7 @@
  * Invariant: backup.json is written last, after every export was read back from the disk. So an interrupted download
  * never looks complete.
  */
+
 import { mkdir, readdir, rm } from "node:fs/promises";
 import * as path from "node:path";
 import {
@@ -20,6 +21,7 @@ import type { BackupProgress } from "../../../shared/client/index.js";
 import type { BackupChoice, BackupPart } from "../../../shared/client/masters/backup-calls.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { CliContext } from "../common/call.js";
 
 type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => void;
@@ -101,5 +103,5 @@ async function complete(directory: string, text: string) {
 }
 
 function unwritable(directory: string, error: unknown): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} cannot be written: ${errorText(error)}`);
+  return invalidArgument(`${directory} cannot be written: ${errorText(error)}`);
 }

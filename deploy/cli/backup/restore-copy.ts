@@ -1,36 +1,24 @@
 /** `drumline restore --as` and `--replace`, which restore one shard or keyspace (master/backup/restore-tenant.ts). */
+
 import { type RestoreContext, type RestoreOverrides, restoreTenant } from "../../../master/backup/index.js";
-import {
-  type AdminRequestFlags,
-  finishIrreversibleCommand,
-  isUnconfirmedOrDryRun,
-  printPlan,
-  reasonOptionOfFlags,
-} from "../admin/changes.js";
+import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan } from "../admin/changes.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-import { type MemberFlags, parseMemberFlags } from "../common/words.js";
+import type { RESTORE } from "../flags/admin.js";
+import { memberOptionsOf } from "../flags/common.js";
+import type { Flags } from "../flags/flag.js";
 import { openCompleteBackup } from "./stored.js";
 
-/** The flags that choose a part of a backup, and say how it is restored. */
-export interface TenantRestoreFlags extends AdminRequestFlags, MemberFlags {
-  readonly from: string;
-  readonly as?: string;
-  readonly replace?: boolean;
-  readonly keyspace?: string;
-  readonly shard?: string;
-  readonly app?: string;
-  readonly storage?: string;
-}
+export type RestoreFlags = Flags<typeof RESTORE>;
 
 /** Restores one shard or keyspace. Only a replacement needs --yes, because --as alone overwrites nothing. */
-export async function restoreOneTenant(call: CliContext, flags: TenantRestoreFlags): Promise<number> {
+export async function restoreOneTenant(call: CliContext, flags: RestoreFlags): Promise<number> {
   const { output } = call;
-  const [replace, force] = [flags.replace === true, flags.force === true];
-  const dryRun = replace ? isUnconfirmedOrDryRun(flags) : flags.dryRun === true;
+  const { keyspace, as, replace, force, reason } = flags;
+  const dryRun = replace ? isUnconfirmedOrDryRun(flags) : flags.dryRun;
   const backup = await openCompleteBackup(call, flags.from, force);
-  const choice = { keyspace: flags.keyspace, as: flags.as, replace, force, dryRun, ...reasonOptionOfFlags(flags) };
+  const choice = { keyspace, as, replace, force, dryRun, reason };
   const restored = await restoreTenant(restoreContextOf(call), backup, { ...overridesOfFlags(flags), ...choice });
   const { name, isKeyspace, shards, paused, oldName } = restored;
   const plan = restored.plan.map(escapeControlChars);
@@ -46,8 +34,8 @@ export async function restoreOneTenant(call: CliContext, flags: TenantRestoreFla
   return 0;
 }
 
-export function overridesOfFlags(flags: TenantRestoreFlags): RestoreOverrides {
-  return { shard: flags.shard, app: flags.app, storage: flags.storage, members: parseMemberFlags(flags) };
+export function overridesOfFlags(flags: RestoreFlags): RestoreOverrides {
+  return { shard: flags.shard, app: flags.app, storage: flags.storage, members: memberOptionsOf(flags) };
 }
 
 /** Lets a restore run in this process, and print its progress. */

@@ -28,19 +28,20 @@ import {
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreOperationReason } from "../../../shared/codec/stored-phrases.js";
 import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
 import { ANCESTORS_MAX } from "../../../shared/types/deployment.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
+import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan } from "../admin/changes.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { withKeyspace } from "../common/objects.js";
 import { WaitReporter } from "../common/wait-reporter.js";
-import { parseMemberFlags } from "../common/words.js";
-import { overridesOfFlags, restoreContextOf, type TenantRestoreFlags } from "./restore-copy.js";
+import { memberOptionsOf } from "../flags/common.js";
+import { overridesOfFlags, type RestoreFlags, restoreContextOf } from "./restore-copy.js";
 import {
   fetchChildrenOfSplitShards,
   fetchUnhealthyShards,
@@ -62,12 +63,12 @@ const SKIPPED_IDS = 10_000;
 /**
  * Runs `drumline restore --everything`, which restores all keyspaces and shards of a backup. Resolves to the exit code.
  */
-export async function restoreEverything(call: CliContext, flags: TenantRestoreFlags): Promise<number> {
+export async function restoreEverything(call: CliContext, flags: RestoreFlags): Promise<number> {
   const { admin, output } = call;
-  const backup = await openCompleteBackup(call, flags.from, flags.force === true);
+  const backup = await openCompleteBackup(call, flags.from, flags.force);
   if (backup.manifest?.only) {
     const what = `${backup.directory} has only ${backup.manifest.only}: restore it with --as or --replace`;
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+    throw invalidArgument(what);
   }
   const masters = await backup.masters();
   if (backup.manifest?.mastersOnly === true) throw backupDamagedError(`backup ${backup.directory} has only shard 0`);
@@ -109,7 +110,7 @@ interface Restoring {
   readonly call: CliContext;
   readonly backup: StoredBackup;
   readonly masters: MasterStateView;
-  readonly flags: TenantRestoreFlags;
+  readonly flags: RestoreFlags;
   readonly waiting: WaitReporter;
 }
 
@@ -133,17 +134,14 @@ async function until<T>(
 async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: boolean): Promise<number> {
   const { call, backup, masters, flags, waiting } = restoring;
   const { output, admin } = call;
-  if ((flags.app ?? flags.storage) !== undefined || Object.keys(parseMemberFlags(flags)).length > 0) {
-    throw new OpError(
-      "DL_ERR_INVALID_ARGUMENT",
-      "these masters know the shards, so app, storage and members stay as they are",
-    );
+  if ((flags.app ?? flags.storage) !== undefined || Object.keys(memberOptionsOf(flags)).length > 0) {
+    throw invalidArgument("these masters know the shards, so app, storage and members stay as they are");
   }
   const children = await fetchChildrenOfSplitShards(call);
   for (const { shardId, state } of await admin.shards({ unhealthy: true })) {
-    if (state === "unavailable" && flags.force !== true) checkNotSplitSinceBackup(shardId, children, backup.manifest);
+    if (state === "unavailable" && !flags.force) checkNotSplitSinceBackup(shardId, children, backup.manifest);
   }
-  if (flags.force !== true) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
+  if (!flags.force) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const plan = [
     ...(silent.length === 0 ? [] : [`silent hosts count as lost: ${silent.map((h) => h.hostId).join(", ")}`]),
@@ -163,8 +161,10 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
     if (reason === undefined) break;
     await waiting.pause(reason);
   }
-  if (output.json) output.object({ event: "restored", shardIds: [...tries.keys()] });
-  else output.line(`${pluralize(tries.size, "shard is", "shards are")} restored, and all shards have their replicas`);
+  output.result(
+    { event: "restored", shardIds: [...tries.keys()] },
+    `${pluralize(tries.size, "shard is", "shards are")} restored, and all shards have their replicas`,
+  );
   return tries.size > 0 || isRepeat ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
@@ -177,14 +177,14 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
   const silent = hosts.filter(({ state, acknowledged }) => state !== "up" && !acknowledged);
   const lost = silent.filter(({ state }) => state === "down" || state === "disconnected").map(({ hostId }) => hostId);
-  if (lost.length > 0) await admin.acknowledgeLoss(lost, reasonOptionOfFlags(flags));
+  if (lost.length > 0) await admin.acknowledgeLoss(lost, { reason: flags.reason });
   if (lost.length < silent.length) {
     return `${pluralize(silent.length - lost.length, "old host")} to count as lost, after ${decimalDurationText(status.downAfterMs)} of silence`;
   }
   if (!hosts.some(({ state }) => state === "up")) return "new hosts: start them with empty directories";
   const { deploymentId, lineage } = status;
   try {
-    await admin.confirmRecovery({ deploymentId, lineage, ...reasonOptionOfFlags(flags) });
+    await admin.confirmRecovery({ deploymentId, lineage, reason: flags.reason });
     return undefined;
   } catch (error) {
     if (isOpError(error) && error.code === "DL_ERR_REJECTED") return `the masters: ${errorDetailOf(error)}`;
@@ -206,7 +206,7 @@ async function settleShards(
   const { shards, notNow } = await restoreLostShardsByUpload(call, backup, {
     shardIds: [],
     dryRun: false,
-    ...reasonOptionOfFlags(flags),
+    reason: flags.reason,
   });
   for (const { shardId } of shards) {
     tries.set(shardId, (tries.get(shardId) ?? 0) + 1);
@@ -245,7 +245,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
     // a random name.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const request = replaced.has(copy) ? { ...copy.request, name: `restore-${crypto.randomUUID()}` } : copy.request;
-    const checkFit = () => admin.backups.restoreCopy(request, { dryRun: true, ...reasonOptionOfFlags(flags) });
+    const checkFit = () => admin.backups.restoreCopy(request, { dryRun: true, reason: flags.reason });
     await until(waiting, retryOn, `hosts for ${copy.request.name}, or another --voters`, checkFit);
   }
   const plan = copies.flatMap((copy) => [
@@ -259,27 +259,28 @@ async function asCopies(restoring: Restoring): Promise<number> {
   if (isUnconfirmedOrDryRun(flags)) return finishIrreversibleCommand(output, flags);
   for (const copy of copies) {
     const isInTheWay = replaced.has(copy) && (await isEmptyKeyspace(call, copy));
-    if (isInTheWay)
-      await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...reasonOptionOfFlags(flags) });
-    await uploadAndAwaitRestore(restoreContextOf(call), copy, { ...reasonOptionOfFlags(flags), finish: false });
+    if (isInTheWay) await admin.deleteKeyspace(copy.request.name, { deleteShards: true, reason: flags.reason });
+    await uploadAndAwaitRestore(restoreContextOf(call), copy, { reason: flags.reason, finish: false });
   }
   // Finish the restores only now that all of them have their data. Otherwise, if the command were interrupted and run
   // again, it would fail on a restore that had finished early: the masters reject that restore's name as taken.
   for (const copy of copies) {
     const { name } = copy.request;
     const shardIds = await uploadAndAwaitRestore(restoreContextOf(call), copy, {
-      ...reasonOptionOfFlags(flags),
+      reason: flags.reason,
       finish: true,
     });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
-    if (wasOrdinary) await admin.backups.promote(name, name, reasonOptionOfFlags(flags));
+    if (wasOrdinary) await admin.backups.promote(name, name, { reason: flags.reason });
     if (wasOrdinary && copy.holdsObjects && masters.keyspaces.get(name)?.growth?.wanted === "auto")
-      await admin.changeKeyspace(name, { shards: "auto", ...reasonOptionOfFlags(flags) });
+      await admin.changeKeyspace(name, { shards: "auto", reason: flags.reason });
     // A shard of a deleted keyspace has only a part of the objects, so it must neither serve calls nor run tasks.
     if (copy.request.isKeyspace && masters.formerSlots.has(copy.original.shardIds[0] ?? 0))
-      await admin.deleteKeyspace(name, reasonOptionOfFlags(flags));
-    if (output.json) output.object({ event: "restored", name, shardIds });
-    else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
+      await admin.deleteKeyspace(name, { reason: flags.reason });
+    output.result(
+      { event: "restored", name, shardIds },
+      `${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`,
+    );
   }
   await succeedBackedUpDeployment(restoring);
   return EXIT_CODES.ok;
@@ -290,9 +291,7 @@ async function succeedBackedUpDeployment({ call, masters, flags, waiting }: Rest
   const own = { deploymentId: masters.deploymentId, foundingId: foundingIdOf(masters) };
   const ancestors = [...masters.ancestry.ancestors, own].slice(-ANCESTORS_MAX);
   try {
-    await until(waiting, NO_MASTER, "the masters", () =>
-      call.admin.addAncestors(ancestors, reasonOptionOfFlags(flags)),
-    );
+    await until(waiting, NO_MASTER, "the masters", () => call.admin.addAncestors(ancestors, { reason: flags.reason }));
   } catch (error) {
     if (!isOpError(error) || (error.code !== "DL_ERR_VERSION" && error.code !== "DL_ERR_NOT_IMPLEMENTED")) throw error;
     call.output.note("below feature level 12, running clients cannot move to this deployment: restart them");

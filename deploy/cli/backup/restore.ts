@@ -2,22 +2,19 @@
  * `drumline restore`: chooses among its forms: --as or --replace, --everything, and the form without these flags. This file
  * implements the last form, which restores shards whose data is lost on all hosts.
  */
+
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
-import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan, reasonOptionOfFlags } from "../admin/changes.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { finishIrreversibleCommand, isUnconfirmedOrDryRun, printPlan } from "../admin/changes.js";
 import { waitUntilFullyReplicated } from "../admin/recover.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
-import { restoreOneTenant, type TenantRestoreFlags } from "./restore-copy.js";
+import { type RestoreFlags, restoreOneTenant } from "./restore-copy.js";
 import { restoreEverything } from "./restore-everything.js";
 import { restoreLostShardsByUpload } from "./restore-lost.js";
 import { openCompleteBackup } from "./stored.js";
-
-/** The command-line flags of `drumline restore`. `as`, `replace` and `everything` choose the form of the restore. */
-export interface RestoreFlags extends TenantRestoreFlags {
-  readonly everything?: boolean;
-}
 
 const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --keyspace <name> --as <new name>";
 
@@ -26,13 +23,13 @@ const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --ke
  * restored. `words` names the requested shards. If it is empty, all lost shards are requested.
  */
 export async function restore(call: CliContext, words: readonly string[], flags: RestoreFlags): Promise<number> {
-  const isOneTenant = flags.as !== undefined || flags.replace === true;
-  if (words.length > 0 && (isOneTenant || flags.everything === true)) {
+  const isOneTenant = flags.as !== undefined || flags.replace;
+  if (words.length > 0 && (isOneTenant || flags.everything)) {
     const advice = isOneTenant ? "name the shard with --shard" : "--everything takes no shards";
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(words[0])} has no effect here: ${advice}`);
+    throw invalidArgument(`${JSON.stringify(words[0])} has no effect here: ${advice}`);
   }
   if (isOneTenant) return await restoreOneTenant(call, flags);
-  if (flags.everything === true) return await restoreEverything(call, flags);
+  if (flags.everything) return await restoreEverything(call, flags);
   const { output } = call;
   const dryRun = isUnconfirmedOrDryRun(flags);
   const { shards, notNow, lostHosts, plan } = await requestLostRestore(call, words, flags);
@@ -41,7 +38,7 @@ export async function restore(call: CliContext, words: readonly string[], flags:
     for (const { shardId, text } of notNow) output.line(escapeControlChars(`not now: shard ${shardId}: ${text}`));
   if (dryRun) return finishIrreversibleCommand(output, flags);
   if (shards.length === 0) output.note(notNow.length === 0 ? NOTHING : "nothing was restored");
-  else if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(shards.map((s) => s.shardId)));
+  else if (flags.wait) await waitUntilFullyReplicated(call, new Set(shards.map((s) => s.shardId)));
   return shards.length > 0 && notNow.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
@@ -61,7 +58,7 @@ async function isOnOneMaster({ admin }: CliContext, directory: string): Promise<
  */
 async function requestLostRestore(call: CliContext, words: readonly string[], flags: RestoreFlags) {
   const { admin } = call;
-  const options = { dryRun: isUnconfirmedOrDryRun(flags), ...reasonOptionOfFlags(flags) };
+  const options = { dryRun: isUnconfirmedOrDryRun(flags), reason: flags.reason };
   const { deploymentId } = await admin.status();
   const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
   if (isNamedByPath && !(await isOnOneMaster(call, flags.from))) {

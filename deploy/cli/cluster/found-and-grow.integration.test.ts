@@ -1,6 +1,7 @@
 /**
  * Tests `cluster found` and `cluster grow` on real directories, and what `serve` makes of a directory and its settings.
  */
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -14,8 +15,10 @@ import { masterAndHostDirectoriesOf, readServeFile, writeServeFile } from "../..
 import { startSingleProcess } from "../../server/single.js";
 import { resolveMasterApiAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
+import type { Flags } from "../flags/flag.js";
+import type { FOUND_OR_GROW } from "../flags/local.js";
 import { runCertificates } from "../local/certificates.js";
-import { type FoundOrGrowFlags, foundOrGrowCluster } from "./found-and-grow.js";
+import { foundOrGrowCluster } from "./found-and-grow.js";
 import {
   type PendingClusterGrowth,
   readPendingClusterGrowth,
@@ -24,6 +27,8 @@ import {
 } from "./growth-file.js";
 import { claimMachineDataDirectory } from "./machine-directory.js";
 import { deriveMachineSettings, type MachineSettings } from "./machine-settings.js";
+
+type FoundOrGrowFlags = Partial<Flags<typeof FOUND_OR_GROW>>;
 
 class Silent extends Output {
   readonly notes: string[] = [];
@@ -40,7 +45,7 @@ async function project() {
     foundOrGrowCluster(
       new Silent(false),
       kind,
-      { data, masters: "a,b,c", nats: "nats://n:4222", insecure: true, ...flags },
+      { data, masters: "a,b,c", nats: "nats://n:4222", tlsDir: undefined, insecure: true, ...flags },
       { configPath: path, resolve: async () => undefined },
     );
   const claim = (host: string): Promise<void> => {
@@ -133,7 +138,7 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
       resolve: async (name: string) => addresses[name],
       confirm: async () => false,
     };
-    const all = { data, masters, nats: "nats://n:4222", insecure: true, ...flags };
+    const all = { data, masters, nats: "nats://n:4222", tlsDir: undefined, insecure: true, ...flags };
     const error = await foundOrGrowCluster(output, "grow", all, context).then(
       () => assert.fail("it has grown"),
       String,

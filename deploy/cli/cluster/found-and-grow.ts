@@ -11,6 +11,7 @@
  * - The request is always for the first master in the setting `masters`, and no other master can carry it out. So one
  *   list of masters never creates two deployments.
  */
+
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
 import { readIdentity, shrinkToSurvivors } from "../../../nodehost/index.js";
@@ -18,6 +19,7 @@ import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../shared/
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { formatHostPort, parseHostPort, parseMasterList, splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
@@ -31,6 +33,8 @@ import {
 import { DEFAULT_CONFIG_FILE, readConfigFile, readConfigFileEntries } from "../common/config-file.js";
 import { escapeControlChars, quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
+import type { Flags } from "../flags/flag.js";
+import type { FOUND_OR_GROW } from "../flags/local.js";
 import { type HostNameResolver, resolveHostName } from "../process/own-name.js";
 import { checkAddressesProtected } from "../process/port-check.js";
 import { checkSettingsForClusterGrow } from "./growth-checks.js";
@@ -39,15 +43,6 @@ import { checkMasterAddresses, FAULT_TOLERANT_VOTERS_MIN, machineOfAddress } fro
 
 const MASTER_PORT = 7400;
 const MASTERS_MAX = 7;
-
-/** The flags of the commands `cluster found` and `cluster grow`. Absent flags are taken from the settings. */
-export interface FoundOrGrowFlags {
-  readonly data?: string;
-  readonly masters?: string;
-  readonly nats?: string;
-  readonly tlsDir?: string;
-  readonly insecure?: boolean | string;
-}
 
 /** What the commands `cluster found` and `cluster grow` need besides their flags. */
 export interface ClusterCommandContext {
@@ -79,7 +74,7 @@ interface Setup {
 export async function foundOrGrowCluster(
   output: Output,
   kind: PendingClusterGrowth["kind"],
-  flags: FoundOrGrowFlags,
+  flags: Flags<typeof FOUND_OR_GROW>,
   { configPath, confirm, resolve = resolveHostName }: ClusterCommandContext,
 ): Promise<void> {
   const config = settingsOf(flags, configPath);
@@ -88,7 +83,7 @@ export async function foundOrGrowCluster(
   const [first] = masters;
   if (first === undefined || masters.length < FAULT_TOLERANT_VOTERS_MIN || masters.length > MASTERS_MAX) {
     const expected = `expected ${FAULT_TOLERANT_VOTERS_MIN} to ${MASTERS_MAX}, such as --masters a,b,c: fewer masters cannot survive the loss of a machine`;
-    throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${pluralize(masters.length, "machine")}, ${expected}`);
+    throw invalidConfig(`masters names ${pluralize(masters.length, "machine")}, ${expected}`);
   }
   checkMasterAddresses(masters);
   // Check all machines: each of them would refuse to start, and `cluster grow` cannot be undone.
@@ -114,7 +109,7 @@ export async function foundOrGrowCluster(
   };
   const path = await withSettingsFile(configPath, shared, () => (kind === "found" ? found : grow)(setup, deploymentId));
   if (output.json) {
-    output.object({ kind, deploymentId, masters, data, ...(path === undefined ? {} : { path }) });
+    output.object({ kind, deploymentId, masters, data, path });
     return;
   }
   const what = kind === "found" ? "begins in" : "grows from";
@@ -126,7 +121,7 @@ export async function foundOrGrowCluster(
   output.line("then, anywhere:   npx drumline cluster status --wait");
 }
 
-function settingsOf(flags: FoundOrGrowFlags, configPath: string | undefined): LoadedConfig<"serve"> {
+function settingsOf(flags: Flags<typeof FOUND_OR_GROW>, configPath: string | undefined): LoadedConfig<"serve"> {
   const masters = flags.masters === undefined ? undefined : splitCommaList(flags.masters).map(withPort).join(",");
   const file = configPath === undefined || existsSync(configPath) ? readConfigFile(configPath) : undefined;
   const listed =
@@ -253,7 +248,7 @@ function checkAlone(membership: Membership, data: string): void {
 }
 
 function refusal(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_CONFIG", what);
+  return invalidConfig(what);
 }
 
 const FILE_HEADER = " One Drumline deployment. Give every machine this file; never make a second one for it.";
@@ -294,7 +289,7 @@ async function withSettingsFile(
     const mode = file === undefined ? NEW_FILE_MODE : statSync(target).mode;
     writeFileSync(temporary, document.toString(), { mode, flush: true });
   } catch (error) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", `cannot write ${path}: ${errorText(error)}`);
+    throw invalidConfig(`cannot write ${path}: ${errorText(error)}`);
   }
   try {
     await work();

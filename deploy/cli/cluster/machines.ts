@@ -2,7 +2,7 @@
  * The machines of a deployment that `drumline serve` runs: each entry of the setting `masters` is a separate machine.
  */
 
-import { OpError } from "../../../shared/errors.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";
 
 /** The lowest number of voters with which a shard survives the loss of one machine. */
@@ -21,11 +21,11 @@ export function checkMasterAddresses(masters: readonly string[]): void {
   for (const [at, address] of masters.entries()) {
     const port = parseHostPort(address)?.port ?? 0;
     if (port < 1 || port > PORT_MAX) {
-      throw new OpError("DL_ERR_INVALID_CONFIG", `the port of master ${address} is ${port}, expected 1 to ${PORT_MAX}`);
+      throw invalidConfig(`the port of master ${address} is ${port}, expected 1 to ${PORT_MAX}`);
     }
     const twin = masters.slice(0, at).find((other) => machineOfAddress(other) === machineOfAddress(address));
     if (twin === undefined) continue;
     const what = `the masters ${twin} and ${address} are on one machine, and serve runs one master on each`;
-    throw new OpError("DL_ERR_INVALID_CONFIG", `${what}; on one computer, try it with 127.0.0.1,127.0.0.2,127.0.0.3`);
+    throw invalidConfig(`${what}; on one computer, try it with 127.0.0.1,127.0.0.2,127.0.0.3`);
   }
 }

@@ -184,8 +184,10 @@ async function grow({ output, shards, storage, config, settings, logger, lifecyc
       signal: lifecycle.signal,
     });
     if (progress === undefined) return;
-    if (output.json) output.object({ event: "complete", deploymentId, ...progress });
-    else output.line(`deployment ${deploymentId} is ${formatFaultTolerance(progress)}`);
+    output.result(
+      { event: "complete", deploymentId, ...progress },
+      `deployment ${deploymentId} is ${formatFaultTolerance(progress)}`,
+    );
   } finally {
     admin.close();
   }

@@ -4,9 +4,11 @@
  * DRUMLINE_TLS_… or from the configuration file. There is no option for the token, because other users can see command
  * lines.
  */
+
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
 import { findTlsFiles, type TlsFiles } from "../../../shared/config/tls-directory.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { readConfigFileEntries } from "./config-file.js";
 
 /** Loads the credentials of a command. Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
@@ -35,8 +37,7 @@ export function readCredentialSettings(configPath: string | undefined, warn?: (t
   if (caFile === undefined && (certFile ?? keyFile) !== undefined) {
     throw invalidConfig("tlsCert and tlsKey need tlsCa, or the connection would not be encrypted: set all three");
   }
-  const own = { ...(certFile === undefined ? {} : { certFile }), ...(keyFile === undefined ? {} : { keyFile }) };
-  const tls = caFile === undefined ? undefined : { caFile, ...own, checkHostName };
+  const tls = caFile === undefined ? undefined : { caFile, ...omitUndefined({ certFile, keyFile }), checkHostName };
   const token = process.env["DRUMLINE_TOKEN"]?.trim();
   return { tls, token: token === "" ? undefined : token };
 }

@@ -1,6 +1,7 @@
 /** Asks the user to type a confirmation, for actions that must not be confirmed by accident. */
+
 import { createInterface } from "node:readline/promises";
-import { OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 
 /**
  * Prompts the user, and returns the trimmed input. Without a terminal it rejects with DL_ERR_INVALID_ARGUMENT, and the
@@ -8,7 +9,7 @@ import { OpError } from "../../../shared/errors.js";
  */
 export async function ask(question: string, instead: string): Promise<string> {
   if (!process.stdin.isTTY) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `cannot ask for confirmation without a terminal: pass ${instead}`);
+    throw invalidArgument(`cannot ask for confirmation without a terminal: pass ${instead}`);
   }
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   try {

@@ -19,12 +19,3 @@ export interface CliContext {
    */
   disconnect?(): void;
 }
-
-/** The implementation of a command. If its result is a number, that is the exit code. */
-export type CliAction = (call: CliContext) => unknown;
-
-/**
- * A function that wraps the implementation of a CLI command as an action handler for Commander, the argument parser.
- * The handler creates the `CliContext` that the implementation receives.
- */
-export type CliActionWrapper = (action: CliAction) => () => Promise<void>;

@@ -22,3 +22,4 @@ function loadCommander(): typeof import("commander") {
 
 export const { Command, CommanderError, Option } = loadCommander();
 export type Command = InstanceType<typeof Command>;
+export type Option = InstanceType<typeof Option>;

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { readCredentialSettings } from "./access.js";
 import { readConfigFileEntries } from "./config-file.js";
 import { resolveMasterApiAddresses } from "./masters.js";
-import { type Flags, loadSettings } from "./settings.js";
+import { loadSettings, type SettingFlags } from "./settings.js";
 
 const ignore = (): void => {};
 
@@ -92,7 +92,7 @@ test("a process refuses to start if only the working directory has the data that
     mkdirSync(join(folder, directory), { recursive: true });
     writeFileSync(join(folder, directory, name), text);
   };
-  const dataOf = (flags: Flags = {}) => loadSettings("serve", flags, "../etc/drumline.yaml").values.data;
+  const dataOf = (flags: SettingFlags = {}) => loadSettings("serve", flags, "../etc/drumline.yaml").values.data;
   put("etc", "drumline.yaml", "data: data\nwalDir: wal\n");
   put("etc/data", ".gitkeep");
   put("home/data", "prices.csv");
@@ -145,7 +145,7 @@ test("--label and --app-module extend the lists of the file; --labels and --apps
   t.after(() => rmSync(folder, { recursive: true }));
   const path = join(folder, "drumline.yaml");
   writeFileSync(path, "data: d\nports: 0\nlabels: { zone: a, machine: m0 }\napps: [kv, orders.js]\n");
-  const of = (flags: Flags) => loadSettings("nodehost", flags, path);
+  const of = (flags: SettingFlags) => loadSettings("nodehost", flags, path);
   const added = of({ label: ["machine=m1", "disk=ssd"], appModule: ["votes.js", "orders.js"] });
   assert.deepEqual(added.values.labels, { zone: "a", machine: "m1", disk: "ssd" });
   assert.deepEqual(added.values.apps, ["kv", "orders.js", "kv-disk", "votes.js"]);

@@ -2,11 +2,13 @@
  * Finds and reads the configuration file. Every command loads this module, so it must stay small: the settings
  * themselves are validated in settings.ts.
  */
+
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import type * as Yaml from "yaml";
 import { type ConfigFile, type ConfigFileEntry, parseConfigEntries } from "../../../shared/config/file.js";
-import { errorText, OpError } from "../../../shared/errors.js";
+import { errorText } from "../../../shared/errors.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { decodeTextFile } from "../../../shared/input/input-text.js";
 
 export const DEFAULT_CONFIG_FILE = "drumline.yaml";
@@ -23,7 +25,7 @@ export function readConfigFile(path: string | undefined): ConfigFile | undefined
   try {
     bytes = readFileSync(chosen);
   } catch (error) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", `cannot read ${chosen}: ${errorText(error)}`);
+    throw invalidConfig(`cannot read ${chosen}: ${errorText(error)}`);
   }
   return { path: chosen, text: decodeTextFile(bytes, chosen) };
 }

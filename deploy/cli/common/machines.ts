@@ -32,12 +32,7 @@ export interface MachineTableHost extends HostLocation {
 export function groupHostsByMachine<Host extends HostLocation>(
   hosts: readonly Host[],
 ): ReadonlyMap<string, readonly Host[]> {
-  const machines = new Map<string, Host[]>();
-  for (const host of hosts) {
-    const machine = machineOf(host);
-    machines.getOrInsert(machine, []).push(host);
-  }
-  return machines;
+  return Map.groupBy(hosts, machineOf);
 }
 
 export const MACHINE_COLUMNS = ["MACHINE", "HOSTS", "STATE", "REPLICAS", "LEADERS", "HEARD", "WHY"];

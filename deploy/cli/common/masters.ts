@@ -5,10 +5,12 @@
  * - the master's Unix socket in the data directory, for a single-process deployment of `serve` or `open`
  * - the default address
  */
+
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ConfigFileEntry } from "../../../shared/config/file.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { isApiAddress, parseMasterList, splitCommaList, withPortOffset } from "../../../shared/input/host-port.js";
 import { resolveMasterSocketAddress } from "../../server/sockets.js";
 import { readConfigFileEntries } from "./config-file.js";
@@ -97,12 +99,12 @@ export function readMasterRaftAddresses(configPath: string | undefined): readonl
 function listedMasters(entries: ReadonlyMap<string, ConfigFileEntry>): readonly string[] | undefined {
   const misspelled = [...entries.keys()].find((key) => key !== "masters" && /^masters?$/i.test(key));
   if (misspelled !== undefined) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", `${misspelled} is not a setting, did you mean masters?`);
+    throw invalidConfig(`${misspelled} is not a setting, did you mean masters?`);
   }
   const value = process.env["DRUMLINE_MASTERS"] ?? entries.get("masters")?.value;
   if (value === undefined) return undefined;
   const masters = parseMasterList(value);
   if (masters !== undefined) return masters;
   const what = `masters is ${JSON.stringify(value)}, expected host:port, or a list of them`;
-  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  throw invalidConfig(what);
 }

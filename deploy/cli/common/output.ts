@@ -40,6 +40,12 @@ export class Output {
     process.stdout.write(`${text}\n`);
   }
 
+  /** Writes a result: `value` with --json, and otherwise `text`. */
+  result(value: object, text: string): void {
+    if (this.json) this.object(value);
+    else this.line(text);
+  }
+
   /** Writes the bytes unchanged. */
   bytes(value: Uint8Array, end: string): void {
     process.stdout.write(value);

@@ -16,7 +16,7 @@ import { type Command, Option } from "./commander.js";
 import { readConfigFile } from "./config-file.js";
 
 /** The parsed options of a command line. The keys are the option names in camel case. */
-export type Flags = Readonly<Record<string, unknown>>;
+export type SettingFlags = Readonly<Record<string, unknown>>;
 
 /** The type of the function `addSettings`, which adds a command-line option for each setting of a process. */
 export type SettingsOptionAdder = (command: Command, kind: ProcessKind) => Command;
@@ -63,7 +63,7 @@ function gathered(value: string, before: readonly string[] = []): readonly strin
  */
 export function loadSettings<Kind extends ProcessKind>(
   kind: Kind,
-  flags: Flags,
+  flags: SettingFlags,
   configPath: string | undefined,
 ): LoadedConfig<Kind> {
   const { label, appModule, ...long } = flags;

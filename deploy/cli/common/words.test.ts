@@ -1,12 +1,14 @@
 /** Tests how names of shards and hosts are resolved, and that errors quote the wrong word. */
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Access } from "../../../shared/access/index.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
+import { runCommand } from "../../../test/kit/run-command.js";
 import { parseMembersFlag } from "../admin/data.js";
-import { kvValueToJsonFields, readValueArgument, runKv } from "../admin/kv.js";
+import { kvValueToJsonFields, readValueArgument, writeKv } from "../admin/kv.js";
 import { listShards } from "../admin/shard.js";
 import { showOperations } from "../admin/show.js";
 import { createHostNameOrFullIdReplacer, createHostNameOrShortIdReplacer } from "./host-names.js";
@@ -112,32 +114,24 @@ const silent = new Silent(false);
 
 test("lists accept hosts and shards in every form, and refuse unknown ones", async (t) => {
   const { admin: masters, requests } = asked(t);
-  await listShards(silent, masters, { host: "e5cebd43" });
-  await showOperations(silent, masters, { shard: "orders", all: true });
+  await runCommand(listShards, { output: silent, admin: masters }, [], { host: "e5cebd43" });
+  await runCommand(showOperations, { output: silent, admin: masters }, [], { shard: "orders", all: true });
   assert.deepEqual(requests, [
     { unhealthyOnly: false, hostId: A, afterShardId: 0 },
     { includeFinished: true, shardId: 2 },
   ]);
-  const unknownHost = listShards(silent, masters, { host: "nonsense" });
+  const unknownHost = runCommand(listShards, { output: silent, admin: masters }, [], { host: "nonsense" });
   await assert.rejects(unknownHost, refused("DL_ERR_HOST_NOT_FOUND", /"nonsense"/));
-  const unknownShard = showOperations(silent, masters, { shard: "order" });
+  const unknownShard = runCommand(showOperations, { output: silent, admin: masters }, [], { shard: "order" });
   await assert.rejects(unknownShard, refused("DL_ERR_SHARD_NOT_FOUND", /"order"/));
   assert.equal(requests.length, 2);
 });
 
 test("kv refuses to write into a shard of another app", async (t) => {
   const { admin: masters, requests } = asked(t, "queue");
-  const call = {
-    verb: "put",
-    shard: "orders",
-    key: "a",
-    value: "b",
-    flags: {},
-    access: new Access({}),
-    timeoutMs: 1,
-  } as const;
+  const call = { output: silent, admin: masters, access: new Access({}), configPath: undefined, timeoutMs: 1 };
   const expected = refused("DL_ERR_INVALID_ARGUMENT", /shard 2 runs the app queue, expected kv or kv-disk/);
-  await assert.rejects(runKv(silent, masters, call), expected);
+  await assert.rejects(writeKv(call, { verb: "put", shard: "orders", key: "a", value: "b" }), expected);
   assert.deepEqual(requests, [{ shardId: 2 }], "no host was looked for");
 });
 
@@ -166,13 +160,13 @@ test("members of an import are distinct replicas with addresses", () => {
 });
 
 test("values of the command line and of files are bytes; JSON marks values that are not text", () => {
-  assert.deepEqual(readValueArgument({ verb: "put", value: "ü", flags: {} }), new Uint8Array([0xc3, 0xbc]));
+  assert.deepEqual(readValueArgument({ verb: "put", value: "ü" }), new Uint8Array([0xc3, 0xbc]));
   assert.throws(
-    () => readValueArgument({ verb: "put", value: undefined, flags: {} }),
+    () => readValueArgument({ verb: "put", value: undefined }),
     refused("DL_ERR_INVALID_ARGUMENT", /--file/),
   );
   assert.throws(
-    () => readValueArgument({ verb: "put", value: "a", flags: { file: "b" } }),
+    () => readValueArgument({ verb: "put", value: "a", file: "b" }),
     refused("DL_ERR_INVALID_ARGUMENT", /both/),
   );
   assert.deepEqual(kvValueToJsonFields(new Uint8Array([0xef, 0xbb, 0xbf, 0x61])), { value: "\ufeffa" });

@@ -3,7 +3,7 @@
  * that they accept the same forms. An error message names the invalid argument, and says how to find a valid value.
  */
 
-import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
+import type { MasterClient } from "../../../shared/client/index.js";
 import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
 import { BANDWIDTH_FORMAT_HINT, parseBandwidth } from "../../../shared/input/bandwidth.js";
 import { parseDuration } from "../../../shared/text/duration.js";
@@ -22,18 +22,6 @@ export function parseIdArgument(name: string, word: string): number {
 export function parseCountArgument(name: string, word: string): number {
   if (/^\d{1,9}$/.test(word)) return Number(word);
   throw invalidArgument(describeMismatch(name, word, "a number"));
-}
-
-/** Like `parseCountArgument`, for a flag that may be absent. */
-export function parseOptionalCountArgument(name: string, word: string | undefined): number | undefined {
-  return word === undefined ? undefined : parseCountArgument(name, word);
-}
-
-/** Returns a copy of `options` without the properties that are undefined, such as those of absent flags. */
-export function omitUndefinedProperties<T extends object>(
-  options: T,
-): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
-  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 }
 
 /** Parses a positive duration such as "30m" into milliseconds. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -65,23 +53,4 @@ export async function resolveHostArgumentsToIds(
   const named = words.length === 0 ? [] : await admin.hostIds(words);
   const placed = machine === undefined ? [] : await fetchHostIdsOnMachine(admin, machine);
   return [...named, ...placed.filter((hostId) => !named.includes(hostId))];
-}
-
-/** The flags that set a shard's numbers of voters, non-voting members and witnesses, and its placement rules. */
-export interface MemberFlags {
-  readonly voters?: string;
-  readonly nonVoters?: string;
-  readonly witnesses?: string;
-  /** The placement rules. `false` comes from --no-place and means no rules; `true` means that the flag is not given. */
-  readonly place?: readonly string[] | boolean;
-}
-
-/** Parses the flags for member counts and placement. Throws DL_ERR_INVALID_ARGUMENT. */
-export function parseMemberFlags({ voters, nonVoters, witnesses, place }: MemberFlags): Partial<ShardDefaults> {
-  return omitUndefinedProperties({
-    voters: parseOptionalCountArgument("voters", voters),
-    nonVoters: parseOptionalCountArgument("non-voters", nonVoters),
-    witnesses: parseOptionalCountArgument("witnesses", witnesses),
-    place: place === true ? undefined : place === false ? [] : place,
-  });
 }

@@ -4,6 +4,7 @@
  * Invariant: nothing is written into a directory that has unrelated files, and dev.json is durable before any data is
  * written.
  */
+
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import {
@@ -17,6 +18,7 @@ import type { MasterClient } from "../../../shared/client/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { newDevDeploymentId } from "../../../shared/types/deployment.js";
 import { isSafeUint, MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 
@@ -42,7 +44,7 @@ export async function openDevDataDirectory(directory: string, app: string): Prom
     const names = existsSync(directory) ? readdirSync(directory) : [];
     if (!names.includes(DEV_FILE) && !names.every((name) => HARMLESS.test(name))) {
       const what = `--data is ${directory}, which has other files than those of drumline dev: give a new directory`;
-      throw new OpError("DL_ERR_INVALID_CONFIG", what);
+      throw invalidConfig(what);
     }
     lock = await lockDirectory(directory);
     const deploymentId = await deploymentOf(directory, app);

@@ -1,5 +1,7 @@
 /** The ports of `drumline dev`. They are the same at each start, so that clients and bookmarks need no change. */
+
 import { OpError } from "../../../shared/errors.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { claimPortsOrFindConflict, freePortTriples } from "../local/ports.js";
 
 /** The first port that `drumline dev` uses if `--ports` is not given. */
@@ -38,7 +40,7 @@ export interface DevPorts {
 export function parsePortsFlag(text: string): number {
   if (/^\d+$/.test(text) && Number(text) <= LAST_PORT) return Number(text);
   const what = `--ports is ${JSON.stringify(text)}, expected a port from 1 to ${LAST_PORT}, or 0 for any free ports`;
-  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  throw invalidConfig(what);
 }
 
 /**

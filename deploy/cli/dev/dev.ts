@@ -2,14 +2,18 @@
  * `drumline dev`: runs a module of objects on one master and three hosts on this machine, and restarts the hosts when
  * one of its files changes. The hosts keep their ports and data, so clients keep working.
  */
+
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../shared/client/index.js";
 import { SCHEMAS, settingsOf } from "../../../shared/config/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { newDevDeploymentId } from "../../../shared/types/deployment.js";
 import type { Output } from "../common/output.js";
+import type { Flags } from "../flags/flag.js";
+import type { DEV } from "../flags/local.js";
 import { type ClusterLifecycleOptions, exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
@@ -33,19 +37,11 @@ const READY_LIMIT_MS = 120_000;
 const RETRY_MS = 3_000;
 const PROGRAM = fileURLToPath(new URL("../dev-program.js", import.meta.url));
 
-/** The flags of `drumline dev`. `objectsHosts` and `objectsOrigins` are passed on to the hosts. */
-export interface DevFlags {
-  readonly data?: string;
-  readonly ports?: string;
-  readonly objectsHosts?: string;
-  readonly objectsOrigins?: string;
-}
-
 /**
  * Runs `drumline dev` on the module in `file`, and resolves to the exit code. Rejects with DL_ERR_APP_INVALID if the
  * module cannot be used.
  */
-export async function runDev(output: Output, file: string, flags: DevFlags = {}): Promise<number> {
+export async function runDev(output: Output, file: string, flags: Flags<typeof DEV>): Promise<number> {
   const allowed = allowedOf(flags);
   const first = flags.ports === undefined ? undefined : parsePortsFlag(flags.ports);
   const keep = flags.data === undefined ? undefined : resolve(flags.data);
@@ -132,14 +128,14 @@ async function checkAgain(path: string, app: string, stop: AbortSignal): Promise
  * Returns the host flags for `objectsHosts` and `objectsOrigins`. It validates them here, because a host would report a
  * mistake only in its log.
  */
-function allowedOf(flags: DevFlags): string[] {
+function allowedOf(flags: Flags<typeof DEV>): string[] {
   return settingsOf("nodehost").flatMap(({ key, flag, env }) => {
     if (key !== "objectsHosts" && key !== "objectsOrigins") return [];
     const value = flags[key] ?? process.env[env];
     if (value === undefined) return [];
     const [issue] = SCHEMAS.nodehost.shape[key].safeParse(value).error?.issues ?? [];
     if (issue === undefined) return [`${flag}=${value}`];
-    throw new OpError("DL_ERR_INVALID_CONFIG", `${flag} is ${JSON.stringify(value)}, ${issue.message}`);
+    throw invalidConfig(`${flag} is ${JSON.stringify(value)}, ${issue.message}`);
   });
 }
 

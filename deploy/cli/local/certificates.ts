@@ -34,11 +34,6 @@ const NAME_CHARS_MAX = 64;
  */
 const FILE_OF_CA = /^(nats-)?ca\.(crt|key)/i;
 
-/** The flags of `drumline certificates`. */
-export interface CertificatesFlags {
-  readonly client?: readonly string[];
-}
-
 interface CertificateSpec {
   readonly kind: "host" | "client";
   readonly name: string;
@@ -74,12 +69,12 @@ export async function runCertificates(
   output: Output,
   directory: string,
   machines: readonly string[],
-  flags: CertificatesFlags,
+  { client }: { readonly client?: readonly string[] | undefined },
 ): Promise<void> {
-  if (machines.length === 0 && flags.client === undefined) {
+  if (machines.length === 0 && client === undefined) {
     throw invalidArgument("the machines are missing: drumline certificates DIRECTORY a b c");
   }
-  const specs = [...machines.flatMap(machinesOf), ...(flags.client?.map(clientOf) ?? DEFAULT_CLIENTS)];
+  const specs = [...machines.flatMap(machinesOf), ...(client?.map(clientOf) ?? DEFAULT_CLIENTS)];
   checkNames(specs);
   for (const spec of specs) checkKindIsKept(directory, spec);
   await prepare(directory);
@@ -93,11 +88,10 @@ export async function runCertificates(
     });
     const path = join(directory, name);
     const about = kind === "host" ? { names: [name, ...more] } : { role: more[0] };
-    if (output.json) output.object({ kind, name, path, ...about });
-    else
-      output.line(
-        `${path}: ${kind === "host" ? `machine ${[name, ...more].join(", ")}` : `caller with role ${more[0]}`}`,
-      );
+    output.result(
+      { kind, name, path, ...about },
+      `${path}: ${kind === "host" ? `machine ${[name, ...more].join(", ")}` : `caller with role ${more[0]}`}`,
+    );
   }
   output.note("The certificates expire in 365 days; the same command renews them.");
   output.note(

@@ -4,20 +4,20 @@
 
 import { describeConfig, type ProcessKind } from "../../../shared/config/index.js";
 import { ConfigError } from "../../../shared/config/load.js";
-import { OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { Output } from "../common/output.js";
-import { type Flags, loadSettings } from "../common/settings.js";
+import { loadSettings, type SettingFlags } from "../common/settings.js";
 import { checkPortsProtected } from "../process/port-check.js";
 
 /** Prints the settings of a master or NodeHost (`kind`), each with its value and origin. */
 export async function runConfigPrint(
   output: Output,
   kind: string,
-  flags: Flags,
+  flags: SettingFlags,
   configPath: string | undefined,
 ): Promise<void> {
   if (kind !== "nodehost" && kind !== "master") {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `kind is ${kind}, expected nodehost or master`);
+    throw invalidArgument(`kind is ${kind}, expected nodehost or master`);
   }
   const { loaded, missing } = await loadedFor(kind, flags, configPath);
   for (const text of loaded.warnings) output.note(`warning: ${text}`);
@@ -38,7 +38,7 @@ export async function runConfigPrint(
  */
 const TOLD_AT_START: Readonly<Record<string, string>> = { data: "-", ports: "0" };
 
-async function loadedFor(kind: Exclude<ProcessKind, "serve">, flags: Flags, configPath: string | undefined) {
+async function loadedFor(kind: Exclude<ProcessKind, "serve">, flags: SettingFlags, configPath: string | undefined) {
   const missing = new Set<string>();
   const filled: Record<string, unknown> = { ...flags };
   for (;;) {

@@ -1,10 +1,13 @@
 /** `drumline init` and `drumline config print`: what they write and show is what processes accept. */
+
 import assert from "node:assert/strict";
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { Output } from "../common/output.js";
+import { parseFlags } from "../flags/flag.js";
+import { INIT } from "../flags/local.js";
 import { runConfigPrint } from "./config-print.js";
 import { runInit } from "./init.js";
 
@@ -26,7 +29,7 @@ test("init refuses values that masters and hosts would refuse, and then writes n
     [{ nats, downAfter: "2d" }, /downAfter is "2d"/],
     [{ nats: "nats://a:99999" }, /nats is .*expected nats:\/\/host:port/],
   ] as const) {
-    const init = () => runInit(new Recorded(true), { masters: MASTERS, ...flags }, path);
+    const init = () => runInit(new Recorded(true), parseFlags(INIT, { masters: MASTERS, ...flags }), path);
     assert.throws(init, { code: "DL_ERR_INVALID_CONFIG", message: expected });
     assert.equal(existsSync(path), false);
   }
@@ -35,7 +38,7 @@ test("init refuses values that masters and hosts would refuse, and then writes n
 test("init hides a password from other users and from its output", async () => {
   const path = join(await tempDir(), "drumline.yaml");
   const output = new Recorded(true);
-  runInit(output, { masters: MASTERS, nats: "nats://me:hunter2@a:4222" }, path);
+  runInit(output, parseFlags(INIT, { masters: MASTERS, nats: "nats://me:hunter2@a:4222" }), path);
   assert.equal(statSync(path).mode & 0o777, 0o600);
   assert.equal(output.objects.length, 1);
   assert.doesNotMatch(JSON.stringify(output.objects), /hunter2/);
@@ -55,6 +58,10 @@ test("config print refuses the same schedules as a master", async () => {
 test("init counts a single master in the singular", async (t) => {
   const output = new Recorded(false);
   const line = t.mock.method(output, "line", () => {});
-  runInit(output, { masters: "7400", nats: "nats://127.0.0.1:4222" }, join(await tempDir(), "drumline.yaml"));
+  runInit(
+    output,
+    parseFlags(INIT, { masters: "7400", nats: "nats://127.0.0.1:4222" }),
+    join(await tempDir(), "drumline.yaml"),
+  );
   assert.match(line.mock.calls[0]?.arguments[0] ?? "", /, 1 master \(/);
 });

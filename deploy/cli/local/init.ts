@@ -2,6 +2,7 @@
  * `drumline init`: creates the deployment id and the list of masters, and writes them to the configuration file. It
  * never overwrites a file, because a new id would create another deployment.
  */
+
 import { writeFileSync } from "node:fs";
 import { checkAddress } from "../../../nodehost/index.js";
 import { type ConfigFile, initFileText, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
@@ -10,29 +11,27 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { splitCommaList } from "../../../shared/input/host-port.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { DEFAULT_CONFIG_FILE } from "../common/config-file.js";
 import type { Output } from "../common/output.js";
+import type { Flags } from "../flags/flag.js";
+import type { INIT } from "../flags/local.js";
 
 const PORTS_PER_PROCESS = 3;
 const MASTERS_MAX = 7;
-
-export interface InitFlags {
-  readonly masters: string;
-  readonly nats: string;
-  readonly downAfter?: string;
-}
 
 /**
  * Writes the configuration file of a new deployment. Throws DL_ERR_FILE_EXISTS, DL_ERR_INVALID_ARGUMENT or
  * DL_ERR_INVALID_ADDRESS.
  */
-export function runInit(output: Output, flags: InitFlags, configPath: string | undefined): void {
+export function runInit(output: Output, flags: Flags<typeof INIT>, configPath: string | undefined): void {
   const path = configPath ?? DEFAULT_CONFIG_FILE;
   const masters = masterAddresses(flags.masters);
   const deploymentId = newDeploymentId(createRealEnv().random);
   const init = { deploymentId, masters, nats: splitCommaList(flags.nats) };
-  const text = initFileText({ ...init, ...(flags.downAfter === undefined ? {} : { downAfter: flags.downAfter }) });
+  const { downAfter } = flags;
+  const text = initFileText({ ...init, ...omitUndefined({ downAfter }) });
   checkAsRead({ path, text });
   try {
     // Not readable for others, because NATS URLs may contain a password.
@@ -44,12 +43,10 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
     throw invalidArgument(`cannot write ${path}: ${errorText(error)}`);
   }
   const shown = { ...init, nats: init.nats.map((url) => JSON.parse(formatMaskedValue("nats", url)) as string) };
-  const { downAfter } = flags;
-  if (output.json) output.object({ path, ...shown, ...(downAfter === undefined ? {} : { downAfter }) });
-  else
-    output.line(
-      `wrote ${path}: deployment ${deploymentId}, ${pluralize(masters.length, "master")} (${masters.join(", ")})`,
-    );
+  output.result(
+    { path, ...shown, downAfter },
+    `wrote ${path}: deployment ${deploymentId}, ${pluralize(masters.length, "master")} (${masters.join(", ")})`,
+  );
 }
 
 /** Parses `--masters`, a list of ports or host:port. Each master uses its listed port and the next two. */

@@ -1,4 +1,5 @@
 /** `object changes`: writes the change feed to an archive, or to stdout, until the process is told to stop. */
+
 import { once } from "node:events";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,6 +13,8 @@ import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { createProgressPrinter } from "../common/progress.js";
 import { parseRetentionMs } from "../common/time.js";
+import type { Flags } from "../flags/flag.js";
+import type { OBJECT_CHANGES } from "../flags/object.js";
 import { checkpointOf, formatChangeLine } from "./archive/format.js";
 import { serveArchiverMetrics } from "./archive/metrics.js";
 import { ArchiveReader } from "./archive/reader.js";
@@ -27,14 +30,6 @@ const REPORT_MS = 60_000;
  */
 const LOG_WAIT_MS = 30_000;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
-
-/** The flags of `drumline object changes`. */
-export interface ChangesFlags {
-  readonly to?: string;
-  readonly keep?: string;
-  readonly after?: string;
-  readonly httpAddress?: string;
-}
 
 interface Sink {
   /** If true, the sink gets states and rows as a query sees them. An archive needs them as they are stored. */
@@ -60,7 +55,11 @@ interface Run {
 /**
  * Runs `drumline object changes`, which writes a keyspace's change feed to an archive or to stdout until it is stopped.
  */
-export async function followChanges(call: CliContext, keyspace: string, flags: ChangesFlags): Promise<void> {
+export async function followChanges(
+  call: CliContext,
+  keyspace: string,
+  flags: Flags<typeof OBJECT_CHANGES>,
+): Promise<void> {
   const { to, keep, after, httpAddress } = flags;
   const run = { call, keyspace, stop: new AbortController() };
   if (to === undefined) return await follow(run, printer(after));
@@ -140,8 +139,7 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
     writer.close();
     await server?.close();
   }
-  if (call.output.json) call.output.object({ keyspace, directory, changes, mark: writer.lastMark });
-  else call.output.line(summary());
+  call.output.result({ keyspace, directory, changes, mark: writer.lastMark }, summary());
 }
 
 /**

@@ -1,4 +1,5 @@
 /** `object check`: tests a module of objects against all data in a backup, without masters or hosts. */
+
 import { Console } from "node:console";
 import { tmpdir } from "node:os";
 import { requireKeyspaceInBackup } from "../../../master/backup/index.js";
@@ -15,21 +16,20 @@ import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/wait-reporter.js";
+import type { Flags } from "../flags/flag.js";
+import type { OBJECT_CHECK } from "../flags/object.js";
 import { loadApps } from "../process/apps.js";
-
-/** The flags of `drumline object check`. */
-export interface CheckFlags {
-  readonly from: string;
-  readonly keyspace?: string;
-  readonly force?: boolean;
-}
 
 /**
  * Runs the check, and resolves to the exit code. The exit code is 1 if the process exits before the check has finished.
  * The checked module runs in this process, so it could otherwise make the check seem to pass by calling
  * `process.exit(0)`.
  */
-export async function checkRelease(call: CliContext, module: string, flags: CheckFlags): Promise<number> {
+export async function checkRelease(
+  call: CliContext,
+  module: string,
+  flags: Flags<typeof OBJECT_CHECK>,
+): Promise<number> {
   const onEarlyExit = (): void => {
     call.output.note(escapeControlChars(`drumline: ${module} has ended the process, or never finishes loading`));
     process.exitCode = EXIT_CODES.failed;
@@ -44,9 +44,9 @@ export async function checkRelease(call: CliContext, module: string, flags: Chec
   }
 }
 
-async function rehearse(call: CliContext, module: string, flags: CheckFlags): Promise<number> {
+async function rehearse(call: CliContext, module: string, flags: Flags<typeof OBJECT_CHECK>): Promise<number> {
   const { output } = call;
-  const backup = await openCompleteBackup(call, flags.from, flags.force === true);
+  const backup = await openCompleteBackup(call, flags.from, flags.force);
   const masters = await backup.masters();
   const { app, definitions } = await loadDefinitions(module);
   const names = flags.keyspace === undefined ? keyspacesFor(app, masters) : [flags.keyspace];

@@ -3,6 +3,7 @@
 import { type FailureReport, type ObjectFailure, valueToJson } from "../../../nodehost/objects.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { FAILED_CALLS_PER_HOST_MAX } from "../../../shared/objects/operations.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
@@ -10,16 +11,9 @@ import { EXIT_CODES } from "../common/failure.js";
 import { fetchHostNameOrShortIdReplacer, type HostIdToNameReplacer } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
-import { omitUndefinedProperties } from "../common/words.js";
+import type { Flags } from "../flags/flag.js";
+import type { OBJECT_ERRORS } from "../flags/object.js";
 import { checkObjectTypeIsKnown, type ObjectSelector } from "./repair.js";
-
-/** The flags of `drumline object errors`. */
-export interface ObjectErrorsFlags {
-  readonly command?: string;
-  readonly follow?: boolean;
-  /** Ends the polling of --follow. The CLI passes no signal, so the command runs until the process is interrupted. */
-  readonly signal?: AbortSignal;
-}
 
 /** Longer arguments are truncated in the text output. */
 const ARGUMENTS_CHARS_MAX = 1_000;
@@ -31,23 +25,24 @@ const SEEN_MAX = 200_000;
 
 /**
  * Prints the failures of objects. The exit code is 1 if a shard or host did not answer, so that an empty list is not
- * mistaken for proof that nothing has failed.
+ * mistaken for proof that nothing has failed. `signal` ends --follow, which otherwise runs until the process is
+ * interrupted.
  */
 export function showErrors(
   call: CliContext,
   { keyspace, type, key }: ObjectSelector,
-  flags: ObjectErrorsFlags,
+  flags: Flags<typeof OBJECT_ERRORS>,
+  signal?: AbortSignal,
 ): Promise<number> {
   const { output } = call;
   return withKeyspace(call, keyspace, async (client) => {
-    const ask = (): Promise<FailureReport> =>
-      client.errors(omitUndefinedProperties({ type, key, name: flags.command }));
+    const ask = (): Promise<FailureReport> => client.errors(omitUndefined({ type, key, name: flags.command }));
     const report = await ask();
     const { failing, failingCount, givenUp = [], givenUpCount = 0, givenUpOverflow = 0, calls, unanswered } = report;
     if (type !== undefined && failingCount + givenUpCount + calls.length + unanswered.length === 0)
       await checkObjectTypeIsKnown(client, type);
     const named = await fetchHostNameOrShortIdReplacer(call.admin);
-    if (flags.follow === true) return await follow(call, { report, ask, named }, flags.signal);
+    if (flags.follow) return await follow(call, { report, ask, named }, signal);
     if (output.json) output.line(valueToJson({ keyspace, ...report }));
     else {
       for (const failure of [...calls, ...givenUp, ...failing])

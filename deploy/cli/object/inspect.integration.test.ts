@@ -1,4 +1,5 @@
 /** `object get`, `call`, `list` and `errors`, and a rolling deployment, against hosts in this process. */
+
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
@@ -20,6 +21,8 @@ import { TestCa } from "../../../test/kit/certificates.js";
 import { codeIs, Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { Output } from "../common/output.js";
+import { parseFlags } from "../flags/flag.js";
+import { OBJECT_ERRORS } from "../flags/object.js";
 import { showErrors } from "./errors.js";
 import { callObject, getObject } from "./inspect.js";
 import { listObjects } from "./repair.js";
@@ -85,7 +88,7 @@ test("objects are called, shown and listed, and their errors are reported", asyn
   await assert.rejects(run("o-1", "add", "5"), codeIs("DL_ERR_INVALID_ARGUMENT", /write them as '\[5\]'/));
   await assert.rejects(run("o-1", "add", "[5"), codeIs("DL_ERR_INVALID_ARGUMENT", /not valid JSON/));
   for (const name of ["ad", "then", "watch"]) await assert.rejects(run("o-1", name), codeIs("DL_ERR_INVALID_ARGUMENT"));
-  await listObjects(call, "main", "order", { prefix: "o-1" });
+  await listObjects(call, "main", "order", { prefix: "o-1", refused: false });
   assert.deepEqual(said.splice(0).sort(), ["o-1", "o-1 ü", "o-17"]);
   assert.match(
     await told(getObject(call, order("o-1"))),
@@ -104,7 +107,7 @@ test("objects are called, shown and listed, and their errors are reported", asyn
   await assert.rejects(run("locked", "n"), hidden);
   await run("o-1", "tell", '["new", "by message"]');
   const errors = await eventually("the message has failed", async () => {
-    const text = await told(showErrors(call, ALL, {}));
+    const text = await told(showErrors(call, ALL, parseFlags(OBJECT_ERRORS)));
     return text.endsWith("failing tasks: 1; recent failed calls: 4") ? text : undefined;
   });
   const parts = [
@@ -117,13 +120,13 @@ test("objects are called, shown and listed, and their errors are reported", asyn
     assert.ok(errors.includes(part), part);
   assert.match(await told(getObject(call, order("new"))), /^0: .*\nstate +none[\s\S]*failing +1\n.*by message/);
   const { failing, calls } = JSON.parse(
-    (await told(showErrors(jsonCall, order("o-1"), { command: "broken" }))).slice(3),
+    (await told(showErrors(jsonCall, order("o-1"), { command: "broken", follow: false }))).slice(3),
   );
   assert.deepEqual([failing.length, calls.length, calls[0].kind, calls[0].args], [0, 1, "call", []]);
 
   const stop = new AbortController();
   t.after(() => stop.abort());
-  const following = showErrors(jsonCall, order("o-2"), { follow: true, signal: stop.signal });
+  const following = showErrors(jsonCall, order("o-2"), { command: undefined, follow: true }, stop.signal);
   for (const count of [1, 2]) {
     await assert.rejects(callObject(call, order("o-2"), "fail", `["number ${count}"]`), hidden);
     await eventually("the failure is printed", () => said.length >= count);

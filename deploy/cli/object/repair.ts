@@ -4,14 +4,15 @@
  */
 
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
-import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { confirmationExitCode, isUnconfirmedOrDryRun } from "../admin/changes.js";
+import { type Confirmation, confirmationExitCode, isUnconfirmedOrDryRun } from "../admin/changes.js";
 import type { CliContext } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { listObjectTypeNames, withKeyspace } from "../common/objects.js";
-import { omitUndefinedProperties } from "../common/words.js";
+import type { Flags } from "../flags/flag.js";
+import type { OBJECT_DROP, OBJECT_LIST, OBJECT_REMOVE, OBJECT_RETRY } from "../flags/object.js";
 
 /**
  * The arguments of an `object` subcommand. Omitting the type selects all types, and omitting the key selects all keys.
@@ -22,23 +23,12 @@ export interface ObjectSelector {
   readonly key: string | undefined;
 }
 
-/** The flags of `drumline object retry`, `drop` and `remove`. */
-export interface RetryDropRemoveFlags {
-  readonly command?: string;
-  readonly waiting?: boolean;
-  readonly givenUp?: boolean;
-  readonly all?: boolean;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
-/** The flags of `drumline object list`. */
-export interface ListFlags {
-  readonly prefix?: string;
-  readonly refused?: boolean;
-}
-
-export async function listObjects(call: CliContext, keyspace: string, type: string, flags: ListFlags): Promise<void> {
+export async function listObjects(
+  call: CliContext,
+  keyspace: string,
+  type: string,
+  flags: Flags<typeof OBJECT_LIST>,
+): Promise<void> {
   const keys: string[] = [];
   await withType(call, { keyspace, type, key: undefined }, async (client) => {
     for await (const key of client.storedKeys(type, flags.prefix, flags.refused)) {
@@ -52,60 +42,56 @@ export async function listObjects(call: CliContext, keyspace: string, type: stri
 export async function retryTasks(
   call: CliContext,
   named: ObjectSelector,
-  { command, givenUp = false, dryRun = false }: RetryDropRemoveFlags,
+  { command, givenUp, dryRun }: Flags<typeof OBJECT_RETRY>,
 ): Promise<void> {
   const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { givenUp, dryRun }));
   const hint = tasks === 0 && !givenUp ? "; refused messages and timers need --given-up" : "";
-  if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
-  else
-    call.output.line(`${tasks} ${givenUp ? "refused" : "failing"} tasks ${dryRun ? "would run" : "run"} again${hint}`);
+  call.output.result(
+    { ...named, retried: tasks, dryRun },
+    `${tasks} ${givenUp ? "refused" : "failing"} tasks ${dryRun ? "would run" : "run"} again${hint}`,
+  );
 }
 
 export async function dropTasks(
   call: CliContext,
   named: ObjectSelector & { type: string },
-  flags: RetryDropRemoveFlags,
+  flags: Flags<typeof OBJECT_DROP>,
 ): Promise<number> {
-  const options = {
-    waiting: flags.waiting === true,
-    givenUp: flags.givenUp === true,
-    dryRun: isUnconfirmedOrDryRun(flags),
-  };
+  const { waiting, givenUp } = flags;
+  const dryRun = isUnconfirmedOrDryRun(flags);
   const selection = { ...selectionOf(named, flags.command), type: named.type };
-  const tasks = await withType(call, named, (client) => client.drop(selection, options));
-  if (call.output.json) call.output.object({ ...named, dropped: tasks, dryRun: options.dryRun });
-  else
-    call.output.line(
-      `${options.dryRun ? "would drop" : "dropped"} ${tasks} ${options.givenUp ? "given-up tasks" : "tasks"}`,
-    );
+  const tasks = await withType(call, named, (client) => client.drop(selection, { waiting, givenUp, dryRun }));
+  call.output.result(
+    { ...named, dropped: tasks, dryRun },
+    `${dryRun ? "would drop" : "dropped"} ${tasks} ${givenUp ? "given-up tasks" : "tasks"}`,
+  );
   return finish(call, flags);
 }
 
 export async function removeObjects(
   call: CliContext,
   named: ObjectSelector & { type: string },
-  flags: RetryDropRemoveFlags,
+  flags: Flags<typeof OBJECT_REMOVE>,
 ): Promise<number> {
   const { type, key } = named;
-  if ((key === undefined) !== (flags.all === true)) {
+  if ((key === undefined) !== flags.all) {
     throw invalidArgument("give either the key of an object, or --all for the whole type");
   }
   const dryRun = isUnconfirmedOrDryRun(flags);
   const target = key === undefined ? { type, all: true as const } : { type, key };
   const { objects, tasks } = await withType(call, named, (client) => client.remove(target, { dryRun }));
-  if (call.output.json) call.output.object({ ...named, removed: objects, dropped: tasks, dryRun });
-  else
-    call.output.line(
-      `${dryRun ? "would remove" : "removed"} ${pluralize(objects, "object")}, and ${pluralize(tasks, "task")}`,
-    );
+  call.output.result(
+    { ...named, removed: objects, dropped: tasks, dryRun },
+    `${dryRun ? "would remove" : "removed"} ${pluralize(objects, "object")}, and ${pluralize(tasks, "task")}`,
+  );
   return finish(call, flags);
 }
 
 function selectionOf({ type, key }: ObjectSelector, name: string | undefined): TaskSelection {
-  return omitUndefinedProperties({ type, key, name });
+  return omitUndefined({ type, key, name });
 }
 
-function finish({ output }: CliContext, flags: RetryDropRemoveFlags): number {
+function finish({ output }: CliContext, flags: Confirmation): number {
   if (isUnconfirmedOrDryRun(flags) && !output.json) output.note("nothing was changed: add --yes to confirm");
   return confirmationExitCode(flags);
 }
@@ -132,8 +118,5 @@ export async function checkObjectTypeIsKnown(client: ObjectClient, type: string)
   ];
   const isComplete = shards.every(({ failing, failingCount }) => failing.length === failingCount);
   if (known.includes(type) || !isComplete) return;
-  throw new OpError(
-    "DL_ERR_INVALID_ARGUMENT",
-    `type ${JSON.stringify(type)} not found, expected ${known.join(" or ")}`,
-  );
+  throw invalidArgument(`type ${JSON.stringify(type)} not found, expected ${known.join(" or ")}`);
 }

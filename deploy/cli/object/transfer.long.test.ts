@@ -1,4 +1,5 @@
 /** `object import` and `object export` against hosts in this process. */
+
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
@@ -18,7 +19,9 @@ import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { Output } from "../common/output.js";
-import { type ExportImportFlags, exportObjects, importObjects } from "./transfer.js";
+import { parseFlags } from "../flags/flag.js";
+import { OBJECT_EXPORT, OBJECT_IMPORT } from "../flags/object.js";
+import { exportObjects, importObjects } from "./transfer.js";
 
 const TIMEOUT = { timeoutMs: HANG_MS };
 const Account = defineObject("account", {
@@ -55,15 +58,15 @@ async function open(t: TestContext) {
   });
   const call = { output, admin, access: new Access({}), configPath: undefined, ...TIMEOUT };
   let files = 0;
-  const importLines = async (lines: readonly string[], flags: ExportImportFlags = {}): Promise<string> => {
+  const importLines = async (lines: readonly string[], flags = {}): Promise<string> => {
     const file = deployment.pathOf(`${++files}.jsonl`);
     writeFileSync(file, lines.join("\n"));
-    await importObjects(call, "main", file, flags);
+    await importObjects(call, "main", file, parseFlags(OBJECT_IMPORT, flags));
     return said.splice(0).join("\n");
   };
   const exportLines = async (): Promise<{ lines: string[]; said: string }> => {
     const file = deployment.pathOf(`${++files}.jsonl`);
-    await exportObjects(call, "main", file, {});
+    await exportObjects(call, "main", file, parseFlags(OBJECT_EXPORT));
     return { lines: readFileSync(file, "utf8").split("\n").slice(0, -1), said: said.splice(0).join("\n") };
   };
   return { deployment, masters, openHost, host, client, importLines, exportLines };

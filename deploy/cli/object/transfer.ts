@@ -16,6 +16,8 @@ import { escapeControlChars } from "../common/escape.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { listObjectTypeNames, withKeyspace } from "../common/objects.js";
 import { createProgressPrinter } from "../common/progress.js";
+import type { Flags } from "../flags/flag.js";
+import type { OBJECT_EXPORT, OBJECT_IMPORT } from "../flags/object.js";
 import { prepareArchiveExport } from "./archive/export.js";
 import type { ObjectName } from "./archive/export-builder.js";
 import { BASE_DIRECTORY_PATTERN, type Mark } from "./archive/format.js";
@@ -23,30 +25,14 @@ import { LineSorter } from "./archive/line-sorter.js";
 import { ArchiveReader, listBaseDirectories } from "./archive/reader.js";
 import { ImportFile } from "./import-file.js";
 
-/** The flags of `drumline object export` and `drumline object import`. */
-export interface ExportImportFlags {
-  readonly from?: string;
-  readonly at?: string;
-  readonly changedAfter?: string;
-  readonly type?: string;
-  readonly revisions?: boolean;
-  readonly force?: boolean;
-  readonly replace?: boolean;
-  readonly keepWork?: boolean;
-  readonly dropWork?: boolean;
-  readonly dropRows?: boolean;
-  readonly skipExisting?: boolean;
-  readonly dryRun?: boolean;
-}
-
 /** Exports objects from a running keyspace, a backup or an archive. Without a file, the lines go to stdout. */
 export async function exportObjects(
   call: CliContext,
   keyspace: string,
   file: string | undefined,
-  flags: ExportImportFlags,
+  flags: Flags<typeof OBJECT_EXPORT>,
 ): Promise<void> {
-  const { type, from, force = false } = flags;
+  const { type, from, force } = flags;
   if (file !== undefined && (file === "" || existsSync(file))) {
     throw invalidArgument(`file is ${JSON.stringify(file)}, expected the name of a new file`);
   }
@@ -83,13 +69,15 @@ export async function exportObjects(
       for (const note of orphanNotes(shards, type)) call.output.note(escapeControlChars(note));
       // By default, export revisions only if the keyspace has a change log. They are not always exported, because older
       // versions of Drumline reject the field `revision`, and because it would disturb scripts that compare exports.
-      const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
+      const revisions = flags.revisions || shards.some(({ changeLog }) => changeLog !== undefined);
       await write(client.export(type, { revisions, force: true }));
     });
   }
   if (file === undefined) return;
-  if (call.output.json) call.output.object({ keyspace, file, exported, ...(mark && { mark }) });
-  else call.output.line(`exported ${pluralize(exported, "object")} of keyspace ${keyspace} to ${file}`);
+  call.output.result(
+    { keyspace, file, exported, mark },
+    `exported ${pluralize(exported, "object")} of keyspace ${keyspace} to ${file}`,
+  );
 }
 
 function isArchive(from: string): boolean {
@@ -103,7 +91,11 @@ function isArchive(from: string): boolean {
 
 async function exportArchive(
   { output }: CliContext,
-  request: ExportImportFlags & { readonly from: string; readonly keyspace: string; readonly file: string | undefined },
+  request: Flags<typeof OBJECT_EXPORT> & {
+    readonly from: string;
+    readonly keyspace: string;
+    readonly file: string | undefined;
+  },
   onExported: () => void,
 ): Promise<Mark> {
   const { from, keyspace, file, changedAfter } = request;
@@ -175,10 +167,10 @@ export async function importObjects(
   call: CliContext,
   keyspace: string,
   file: string,
-  flags: ExportImportFlags,
+  flags: Flags<typeof OBJECT_IMPORT>,
 ): Promise<number> {
-  const { replace = false, dropWork = false, dropRows = false, skipExisting = false, dryRun = false } = flags;
-  if (dropWork && flags.keepWork === true) throw invalidArgument("give either --keep-work or --drop-work");
+  const { replace, dropWork, dropRows, skipExisting, dryRun } = flags;
+  if (dropWork && flags.keepWork) throw invalidArgument("give either --keep-work or --drop-work");
   if (skipExisting && replace) throw invalidArgument("give either --replace or --skip-existing");
   const source = new ImportFile(
     file,

@@ -1,10 +1,12 @@
 /** Opens a NodeHost with its apps, its ports and its connection to the masters. */
+
 import type { NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
 import { isObjectApp } from "../../../nodehost/objects.js";
 import { advertisedAddressesOf, listenAddressesOf, type NodeHostConfig } from "../../../shared/config/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { withPortOf } from "../../../shared/input/host-port.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import { MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 import { openHost, openObjectsPort } from "../../server/host.js";
 import { startProcessHttp } from "../../server/http-server.js";
@@ -124,9 +126,7 @@ function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"
   return {
     raftAddress,
     ...listenAddressOptionOf(values, raftAddress),
-    ...(apiAddress === undefined ? {} : { apiAddress }),
-    ...(apiListenAddress === undefined ? {} : { apiListenAddress }),
-    ...(values.reserved === undefined ? {} : { reserved: values.reserved }),
+    ...omitUndefined({ apiAddress, apiListenAddress, reserved: values.reserved }),
     limits: {
       snapshotSendBytesPerSecond: values.snapshotBandwidth,
       snapshotReceiveBytesPerSecond: values.snapshotBandwidth,

@@ -1,27 +1,23 @@
 /** `drumline broker`: runs the embedded broker, for development. Production uses nats-server. */
+
 import { checkLoopbackOnly } from "../../../shared/access/exposure.js";
 import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
 import { booleanSetting } from "../../../shared/config/values.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { OpError } from "../../../shared/errors.js";
-import { describeMismatch, invalidConfig } from "../../../shared/input/arguments.js";
+import { describeMismatch, invalidArgument, invalidConfig } from "../../../shared/input/arguments.js";
 import type { Output } from "../common/output.js";
+import type { Flags } from "../flags/flag.js";
+import type { BROKER } from "../flags/local.js";
 import { createProcessLogger } from "./logger.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
 const SHUTDOWN_TIMEOUT_MS = 5_000;
 const REMEDY = "run nats-server with TLS, or, on a network that you trust, give --insecure";
 
-export interface BrokerFlags {
-  readonly host: string;
-  readonly port: string;
-  readonly insecure?: boolean | string;
-}
-
-export async function runBroker(output: Output, flags: BrokerFlags): Promise<never> {
+export async function runBroker(output: Output, flags: Flags<typeof BROKER>): Promise<never> {
   const port = Number(flags.port);
   if (!/^\d+$/.test(flags.port) || port > 65_535) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `port is ${flags.port}, expected an integer from 0 to 65535`);
+    throw invalidArgument(`port is ${flags.port}, expected an integer from 0 to 65535`);
   }
   const given = flags.insecure ?? process.env["DRUMLINE_INSECURE"] ?? false;
   const { data: insecure } = booleanSetting.safeParse(given);
@@ -33,7 +29,9 @@ export async function runBroker(output: Output, flags: BrokerFlags): Promise<nev
     const broker = await startEmbeddedBroker({ host: flags.host, port, env });
     lifecycle.defer(() => broker.close());
     lifecycle.becomeReady();
-    if (output.json) output.object({ event: "ready", kind: "broker", url: broker.url, pid: process.pid });
-    else output.line(`broker ready: ${broker.url} (development only: production runs nats-server)`);
+    output.result(
+      { event: "ready", kind: "broker", url: broker.url, pid: process.pid },
+      `broker ready: ${broker.url} (development only: production runs nats-server)`,
+    );
   });
 }

@@ -27,14 +27,14 @@ import type { BusStatus } from "../../../shared/bus/port.js";
 import { advertisedAddressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { sleep } from "../../../shared/env/real-env.js";
-import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { withPortOf, withPortOffset } from "../../../shared/input/host-port.js";
 import { type ProcessHttpOptions, startProcessHttp } from "../../server/http-server.js";
 import { type MetricsScrapeState, updateMasterMetrics } from "../../server/master-metrics.js";
 import { isDashboardLocal, type TlsAndTokenOptions, tlsAndTokenOptionsOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
-import { type Flags, loadSettings } from "../common/settings.js";
+import { loadSettings, type SettingFlags } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
 import { fetchShardZeroMembership } from "./find-shard-zero.js";
 import { createProcessLogger } from "./logger.js";
@@ -44,7 +44,7 @@ import { checkPortsProtected } from "./port-check.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 import { connectBus, createProcessEnv, listenAddressOptionOf } from "./process-setup.js";
 
-export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
+export async function runMaster(output: Output, flags: SettingFlags, configPath: string | undefined): Promise<never> {
   const { assumeNew, ...settings } = flags;
   const { values: given, warnings } = loadSettings("master", settings, configPath);
   const logger = createProcessLogger(output, given.logLevel);
@@ -273,7 +273,7 @@ function schedulesOf(values: MasterConfig): ScheduledJobRunnerOptions {
  */
 export function initialMasterMembersOf(values: MasterConfig): MasterMember[] {
   if (values.masters === undefined) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", "masters is missing; `drumline init` writes it");
+    throw invalidConfig("masters is missing; `drumline init` writes it");
   }
   return values.masters.map((raftAddress, at) => {
     return { replicaId: at + 1, raftAddress, apiAddress: withPortOffset(raftAddress, 1) };

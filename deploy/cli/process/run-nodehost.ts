@@ -3,9 +3,10 @@
  * process only supervises them. The code that opens a host is therefore imported only when needed, because it would
  * take a third of the supervisor's memory.
  */
+
 import type { NodeHostConfig } from "../../../shared/config/index.js";
-import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import {
   checkNoDataBeyondInstanceCount,
   highestInstanceWithData,
@@ -13,7 +14,7 @@ import {
   instancePort,
 } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
-import { type Flags, loadSettings } from "../common/settings.js";
+import { loadSettings, type SettingFlags } from "../common/settings.js";
 import { createProcessLogger } from "./logger.js";
 import { withReachableListenHost } from "./own-name.js";
 import { checkPortsProtected } from "./port-check.js";
@@ -22,7 +23,7 @@ import { ProcessLifecycle } from "./process-lifecycle.js";
 /** Highest value of the setting `ports`. It leaves room for the two ports that follow. */
 const PORTS_MAX = 65_533;
 
-export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
+export async function runNodeHost(output: Output, flags: SettingFlags, configPath: string | undefined): Promise<never> {
   const { values: given, origins, warnings } = loadSettings("nodehost", flags, configPath);
   const logger = createProcessLogger(output, given.logLevel);
   for (const text of warnings) logger.warn({}, text);
@@ -47,7 +48,7 @@ export async function resolveHostInstanceCount(values: NodeHostConfig): Promise<
   const { ports = 0 } = values;
   if (instancePort(ports, count) > PORTS_MAX) {
     const what = `ports is ${ports}, which leaves no ports for ${count} instances: they are 10 apart`;
-    throw new OpError("DL_ERR_INVALID_CONFIG", what);
+    throw invalidConfig(what);
   }
   return count;
 }

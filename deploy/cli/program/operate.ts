@@ -1,249 +1,162 @@
-/** Definitions of the commands that query or change a running deployment. Other files implement them. */
-import type { Command } from "commander";
+/** The commands of admin/. Those that need a host's code are declared here, and load their work only when they run. */
+import * as changes from "../admin/changes.js";
+import { addMaster, removeMaster, replaceMaster, showMasters } from "../admin/master-admin.js";
+import { scrubShards } from "../admin/scrub.js";
+import { createShard, exportShard, listShards, showShard } from "../admin/shard.js";
+import { showHosts, showOperation, showOperations, showStatus, waitForOperation } from "../admin/show.js";
+import { splitShard } from "../admin/split.js";
 import {
-  type AdminRequestFlags,
-  type AdoptFlags,
-  acknowledgeHostLoss,
-  adoptShard,
-  cancelOperation,
-  changeShard,
-  deleteShard,
-  drainHosts,
-  type HoldFlags,
-  type HostChangeFlags,
-  holdShard,
-  type MaintenanceFlags,
-  type MoveLeaderFlags,
-  type MoveReplicaFlags,
-  moveLeader,
-  moveReplica,
-  REFUSABLE_DRY_RUN_HELP,
-  releaseShardHold,
-  removeHosts,
-  type SchedulerLimitFlags,
-  type ShardChangeFlags,
-  setSchedulerPaused,
-  showOrChangeSchedulerLimits,
-  startHostMaintenance,
-  undrainHosts,
-} from "../admin/changes.js";
-import { withLimitFlags } from "../admin/limit-flags.js";
-import type { RecoverShardFlags } from "../admin/recover.js";
-import { type ScrubFlags, scrubShards } from "../admin/scrub.js";
-import { type ShardDefaultsFlags, showOrChangeShardDefaults, withMemberFlags } from "../admin/shard-defaults.js";
-import {
-  type EventFlags,
-  type HostListFlags,
-  type OperationListFlags,
-  type PlanFlags,
-  showEvents,
+  DATA_IMPORT,
+  DATA_PLACE,
+  DATA_RECONFIGURE,
+  DATA_SHRINK,
+  KV_CAS,
+  KV_GET,
+  KV_LIST,
+  KV_PUT,
+  MASTER_RECOVER,
+  RECOVER,
+} from "../flags/admin.js";
+import { command, group } from "../flags/command.js";
+import { API } from "../flags/common.js";
+import { text, withDefault } from "../flags/flag.js";
+import { DIRECT, LOCAL, onlyWith, warning } from "../flags/rules.js";
+import { createBackup } from "./backup.js";
+
+const loadKv = () => import("../admin/kv.js");
+const loadData = () => import("../admin/data.js");
+
+export const MASTER_COMMANDS = [
+  addMaster,
+  removeMaster,
+  replaceMaster,
+  showMasters,
+  { ...createBackup, usage: "backup" },
+  command("recover", {
+    help: "recover after a permanent loss of most masters; pass --data and --ports of the surviving master",
+    flags: MASTER_RECOVER,
+    rules: { master: warning(onlyWith("confirm")) },
+    run: async (call, flags, { parent }) =>
+      (await import("../admin/master-recover.js")).recoverMasters(call, flags, parent?.opts() ?? {}),
+  }),
+];
+
+export const status = command("status", {
+  help: "show the health of masters, hosts and shards, and anything that blocks a repair",
+  run: ({ output, admin }) => showStatus(output, admin),
+});
+
+export const host = group("host", "list, drain and remove hosts", [
   showHosts,
-  showOperation,
+  changes.drainHosts,
+  changes.undrainHosts,
+  changes.startHostMaintenance,
+  changes.removeHosts,
+  changes.acknowledgeHostLoss,
+]);
+
+export const op = group("op", "list, follow and cancel operations, such as repairs and moves", [
   showOperations,
-  showPlan,
-  showStatus,
-  waitForOperation,
-} from "../admin/show.js";
-import { type SplitFlags, splitShard } from "../admin/split.js";
-import type { CliActionWrapper } from "../common/call.js";
-import { addBackupVerbs } from "./backup.js";
+  showOperation,
+  command("wait <operation>", {
+    help: "wait for an operation to finish; exit with 1 unless it succeeded",
+    run: ({ output, admin }, id) => waitForOperation(output, admin, id),
+  }),
+  changes.cancelOperation,
+]);
 
-/** Adds the commands with which an operator queries or changes a running deployment, such as `status` and `host`. */
-export function addOperatorCommands(program: Command, run: CliActionWrapper): void {
-  program
-    .command("status")
-    .description("show the health of masters, hosts and shards, and anything that blocks a repair")
-    .action(run(({ output, admin }) => showStatus(output, admin)));
-  program
-    .command("plan")
-    .description("show current and blocked actions of the masters, with reasons; changes nothing")
-    .option("--dry-run", "calculate a new plan, as if the scheduler were not paused")
-    .option("--shard <shard>", "show only one shard")
-    .action((flags: PlanFlags) => run(({ output, admin }) => showPlan(output, admin, flags))());
-  addHostVerbs(program.command("host").description("list, drain and remove hosts"), run);
-  const op = program.command("op").description("list, follow and cancel operations, such as repairs and moves");
-  op.command("list")
-    .description("list operations in progress")
-    .option("--all", "include finished operations")
-    .option("--shard <shard>", "show only the operations of this shard")
-    .action((flags: OperationListFlags) => run(({ output, admin }) => showOperations(output, admin, flags))());
-  op.command("show <operation>")
-    .description("show the steps and the progress of an operation")
-    .action((id: string) => run(({ output, admin }) => showOperation(output, admin, id))());
-  op.command("wait <operation>")
-    .description("wait for an operation to finish; exit with 1 unless it succeeded")
-    .action((id: string) => run(({ output, admin }) => waitForOperation(output, admin, id))());
-  explained(op.command("cancel <operation>"))
-    .description("cancel an operation, and remove what it has created")
-    .option("--hold <duration>", "how long to leave the shard unchanged afterwards", "10m")
-    .action((id: string, flags: HoldFlags) => run(({ output, admin }) => cancelOperation(output, admin, id, flags))());
-  const scheduler = program.command("scheduler").description("pause and resume all changes by the masters");
-  explained(scheduler.command("pause"))
-    .description("suspend all operations; replicas are still restarted in place")
-    .action((flags: AdminRequestFlags) => run(({ output, admin }) => setSchedulerPaused(output, admin, true, flags))());
-  explained(scheduler.command("resume"))
-    .description("resume operations")
-    .action((flags: AdminRequestFlags) =>
-      run(({ output, admin }) => setSchedulerPaused(output, admin, false, flags))(),
-    );
-  planned(scheduler.command("limits"))
-    .description("show or change the limits on concurrent work; a change applies immediately to all masters")
-    .option("--copies <number>", "maximum number of replicas being copied at a time, for repairs and balancing")
-    .option(
-      "--copies-per-host <number>",
-      "maximum concurrent transfers to one host; half may be repairs of 4 MiB or more",
-    )
-    .option("--restarts-per-host <number>", "maximum concurrent replica restarts on one host")
-    .option("--requests-per-host <number>", "maximum concurrent requests to one host")
-    .option(
-      "--snapshot-bandwidth <size>",
-      "snapshot bytes per second per host, such as 20MB; overrides the hosts' own setting",
-    )
-    .option("--reset", "reset all other limits to their defaults")
-    .action((flags: SchedulerLimitFlags) => run((call) => showOrChangeSchedulerLimits(call, flags))());
-  program
-    .command("events")
-    .description("show recent events")
-    .option("--after <sequence>", "show only events after this sequence number")
-    .option("--shard <shard>", "show only events about this shard")
-    .option("--keyspace <name>", "show only events about this keyspace and its shards")
-    .option("--host <host>", "show only events about this host")
-    .option("--since <time>", "show only events since this time, such as 14:05, or 2h for two hours ago")
-    .option("--until <time>", "show only events until this time")
-    .action((flags: EventFlags) => run(({ output, admin }) => showEvents(output, admin, flags))());
-  addRecoverVerb(program, run);
-  addBackupVerbs(program, run);
+export const scheduler = group("scheduler", "pause and resume all changes by the masters", [
+  changes.pauseScheduler,
+  changes.resumeScheduler,
+  changes.showOrChangeSchedulerLimits,
+]);
+
+export const recover = command("recover [shard...]", {
+  help: "recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)",
+  flags: RECOVER,
+  run: async (call, words, flags) => (await import("../admin/recover.js")).recoverShards(call, words, flags),
+});
+
+export const shard = group("shard", "create, inspect, change and delete shards", [
+  createShard,
+  listShards,
+  showShard,
+  exportShard,
+  changes.changeShard,
+  changes.showOrChangeShardDefaults,
+  changes.moveReplica,
+  splitShard,
+  changes.moveLeader,
+  changes.adoptShard,
+  changes.deleteShard,
+  changes.holdShard,
+  scrubShards,
+  changes.releaseShardHold,
+]);
+
+export const kv = group("kv", "read and write keys in a shard that runs the kv app", [
+  command("get <shard> <key>", {
+    help: "read a key (linearizable)",
+    flags: KV_GET,
+    rules: DIRECT,
+    run: async (call, shard, key, flags) => (await loadKv()).getKv(call, shard, key, flags),
+  }),
+  command("list <shard> [prefix]", {
+    help: "list keys and values in order, one per line",
+    flags: KV_LIST,
+    rules: DIRECT,
+    run: async (call, shard, prefix, flags) => (await loadKv()).listKv(call, shard, prefix ?? "", flags),
+  }),
+  command("delete <shard> <key>", {
+    help: "delete a key",
+    flags: { api: API },
+    rules: DIRECT,
+    run: async (call, shard, key, flags) => (await loadKv()).writeKv(call, { verb: "delete", shard, key, ...flags }),
+  }),
+  kvWrite("put", "set a key", KV_PUT),
+  kvWrite("append", "append to the value of a key", KV_PUT),
+  kvWrite("cas", "set a key if it has the expected value", KV_CAS),
+]);
+
+function kvWrite(verb: "put" | "append" | "cas", help: string, table: typeof KV_PUT) {
+  return command(`${verb} <shard> <key> [value]`, {
+    help,
+    flags: table,
+    rules: DIRECT,
+    run: async (call, ...[shard, key, value, flags]) =>
+      (await loadKv()).writeKv(call, { verb, shard, key, value, ...flags }),
+  });
 }
 
-function addRecoverVerb(program: Command, run: CliActionWrapper): void {
-  explained(program.command("recover [shard...]"))
-    .description("recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)")
-    .option(
-      "--survivor <replica>",
-      "recover one shard from this replica; refused if another survivor has more log entries",
-    )
-    .option(
-      "--give-up <hosts>",
-      "treat the replicas on these hosts (comma-separated) as lost, even if they are running",
-    )
-    .option("--dry-run", "show the survivors and the losses, and do nothing")
-    .option("--out <file>", "write the plan to a file, and do nothing else")
-    .option("--plan <file>", "execute the plan in this file, written by --out")
-    .option("--yes <hash>", "confirm the plan with this hash without asking")
-    .option("--wait", "wait until the shards have all their voters again")
-    .action((words: string[], flags: RecoverShardFlags) =>
-      run(async (call) => {
-        const { recoverShards } = await import("../admin/recover.js");
-        return await recoverShards(call, words, flags);
-      })(),
-    );
-}
-
-function explained(command: Command): Command {
-  return command.option("--reason <text>", "reason, which is recorded and shown to other operators");
-}
-
-function planned(command: Command, help = "only show the effect"): Command {
-  return explained(command).option("--dry-run", help);
-}
-
-/** Adds a subcommand of `host` that selects hosts by their names, by --machine, or in both ways. */
-function onHosts(host: Command, verb: string): Command {
-  return host.command(`${verb} [host...]`).option("--machine <name>", "select all hosts on this machine");
-}
-
-function addHostVerbs(host: Command, run: CliActionWrapper): void {
-  host
-    .command("list")
-    .description("list all hosts with their states and problems")
-    .option("--machines", "one row for each machine, which may run several hosts")
-    .action((flags: HostListFlags) => run((call) => showHosts(call, flags))());
-  const act = (action: (call: Parameters<Parameters<CliActionWrapper>[0]>[0]) => unknown) => run(action)();
-  planned(onHosts(host, "drain"), REFUSABLE_DRY_RUN_HELP)
-    .description("move all replicas off these hosts, leaders first")
-    .option("--force", "proceed even if some replicas cannot be moved")
-    .option("--wait", "wait until the hosts are empty, and show the progress")
-    .action((ids: string[], flags: HostChangeFlags) => act((call) => drainHosts(call, ids, flags)));
-  explained(onHosts(host, "undrain"))
-    .description("end a drain or maintenance; moved replicas do not return")
-    .action((ids: string[], flags: HostChangeFlags) => act((call) => undrainHosts(call, ids, flags)));
-  planned(onHosts(host, "maintenance"), REFUSABLE_DRY_RUN_HELP)
-    .description("move leaders off these hosts, and postpone the replacement of their replicas")
-    .option("--for <duration>", "end automatically after this time", "30m")
-    .option("--force", "proceed even if shards would lose their quorum without these hosts")
-    .action((ids: string[], flags: MaintenanceFlags) => act((call) => startHostMaintenance(call, ids, flags)));
-  planned(onHosts(host, "remove"), REFUSABLE_DRY_RUN_HELP)
-    .description("remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)")
-    .option("--force", "proceed even if the host still has replicas, which then count as lost")
-    .option("--yes", "confirm the change")
-    .action((ids: string[], flags: HostChangeFlags) => act((call) => removeHosts(call, ids, flags)));
-  explained(onHosts(host, "acknowledge"))
-    .description("declare unresponsive hosts lost during a large outage, so that their shards are repaired")
-    .option("--undo", "withdraw the declaration")
-    .action((ids: string[], flags: HostChangeFlags & { undo?: boolean }) =>
-      act((call) => acknowledgeHostLoss(call, ids, flags)),
-    );
-}
-
-/** Adds the subcommands of `shard` that change shards. */
-export function addShardChangeCommands(shard: Command, run: CliActionWrapper): void {
-  planned(withLimitFlags(shard.command("change [shard]")), REFUSABLE_DRY_RUN_HELP)
-    .description(
-      "change the name, replication, placement or limits of shards; the masters apply the change step by step",
-    )
-    .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
-    .option("--all-of-app <name>", "change all shards of this app")
-    .option("--all-placed <rule>", "change all shards that have this placement rule")
-    .option("--name <name>", "new name")
-    .option("--voters <number>", "number of voters")
-    .option("--non-voters <number>", "number of non-voting replicas")
-    .option("--witnesses <number>", "number of witnesses, which vote but hold no data")
-    .option("--place <rule...>", "new placement rules, which replace the existing ones")
-    .option("--no-place", "remove the placement rules")
-    .option("--force", "proceed even if there are not enough hosts")
-    .option("--revision <number>", "fail unless the shard's specification is at this revision; see `shard show`")
-    .action((id: string | undefined, flags: ShardChangeFlags) => run((call) => changeShard(call, id, flags))());
-  planned(withMemberFlags(shard.command("defaults")))
-    .description("show or change the default members and placement rules of new shards")
-    .option("--reset", "reset all other defaults: three voters, no other members, no placement rules")
-    .action((flags: ShardDefaultsFlags) => run((call) => showOrChangeShardDefaults(call, flags))());
-  planned(shard.command("move <shard>"), REFUSABLE_DRY_RUN_HELP)
-    .description("move one replica to a host of your choice; balancing does not move it back")
-    .requiredOption("--from <host>", "host that holds the replica now")
-    .requiredOption("--to <host>", "destination host")
-    .option("--force", "proceed even if more members would share a zone, machine or label")
-    .option("--wait", "wait until the replica has moved; exit with 1 if the move fails")
-    .action((id: string, flags: MoveReplicaFlags) => run((call) => moveReplica(call, id, flags))());
-  planned(shard.command("split <shard>"), REFUSABLE_DRY_RUN_HELP)
-    .description("split a shard's objects between two new shards; calls to the shard pause during the split")
-    .option("--allow-pause", "allow a pause of more than 5 s")
-    .option("--wait", "wait until the shard is split; exit with 1 if the split is aborted")
-    .action((id: string, flags: SplitFlags) => run((call) => splitShard(call, id, flags))());
-  planned(shard.command("lead <shard>"))
-    .description(
-      "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",
-    )
-    .requiredOption("--on <host>", "host of the new leader")
-    .action((id: string, flags: MoveLeaderFlags) => run((call) => moveLeader(call, id, flags))());
-  planned(shard.command("adopt <id>"))
-    .description("let the masters manage a manually started shard, keeping its current members")
-    .option("--name <name>", "name of the shard")
-    .action((id: string, flags: AdoptFlags) => run((call) => adoptShard(call, id, flags))());
-  planned(shard.command("delete <shard>"))
-    .description("delete a shard permanently, with its data (without --yes: only show the effect, and fail)")
-    .option("--yes", "confirm the change")
-    .action((id: string, flags: AdminRequestFlags) => run((call) => deleteShard(call, id, flags))());
-  explained(shard.command("hold <shard>"))
-    .description("temporarily suspend repairs and other operations on a shard")
-    .requiredOption("--for <duration>", "end automatically after this time")
-    .action((id: string, flags: HoldFlags) => run((call) => holdShard(call, id, flags))());
-  explained(shard.command("scrub [shard...]"))
-    .description(
-      "verify checksums and compare the replicas of shards (default: all); damaged replicas, and replicas that differ from the majority, are replaced",
-    )
-    .option("--release", "let diverged replicas of these shards run again")
-    .action((ids: string[], flags: ScrubFlags) => run((call) => scrubShards(call, ids, flags))());
-  explained(shard.command("release <shard>"))
-    .description("resume operations on a shard after `shard hold`")
-    .action((id: string, flags: AdminRequestFlags) => run((call) => releaseShardHold(call, id, flags))());
-}
+export const data = group("data", "inspect and repair the data directories of stopped hosts", [
+  command("inspect", {
+    help: "show the contents of a directory, even a damaged one; changes nothing",
+    flags: DATA_PLACE,
+    rules: LOCAL,
+    run: async ({ output }, flags) => (await loadData()).runInspect(output, flags),
+  }),
+  command("shrink", {
+    help: "after a loss of quorum, make this host's replica the only member of its shard",
+    flags: DATA_SHRINK,
+    rules: LOCAL,
+    run: async ({ output }, flags) => (await loadData()).runShrink(output, flags),
+  }),
+  command("reconfigure", {
+    help: "change the members and addresses of a shard that has no masters; run this on each surviving host",
+    flags: DATA_RECONFIGURE,
+    rules: LOCAL,
+    run: async ({ output }, flags) => (await loadData()).runReconfigure(output, flags),
+  }),
+  command("import", {
+    help: "create a replica from an exported snapshot, as one of a new set of members",
+    flags: DATA_IMPORT,
+    rules: LOCAL,
+    run: async ({ output }, flags) => (await loadData()).runImport(output, flags),
+  }),
+  command("checkdisk <dir>", {
+    help: "measure a disk's fsync latency and reliability",
+    flags: { for: withDefault("4s", text("<duration>", "duration of the measurement")) },
+    rules: LOCAL,
+    run: async ({ output }, dir, flags) => (await loadData()).runCheckDisk(output, dir, flags.for),
+  }),
+]);

@@ -2,14 +2,14 @@
 import { checkStorageOption } from "../../../shared/types/storage.js";
 import { parseChangeLogFlag } from "../../server/change-log.js";
 import type { Output } from "../common/output.js";
-import { type Flags, loadSettings } from "../common/settings.js";
+import { loadSettings, type SettingFlags } from "../common/settings.js";
 import { parseShardsFlag } from "../common/shard-count.js";
 
 /** Runs until the process is told to stop, and then exits. */
 export async function runServe(
   output: Output,
   module: string | undefined,
-  flags: Flags,
+  flags: SettingFlags,
   configPath: string | undefined,
 ): Promise<never> {
   const { shards, storage, changeLog, ...settings } = flags;

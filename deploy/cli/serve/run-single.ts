@@ -2,9 +2,11 @@
  * `drumline serve` on one machine: runs the same single-process deployment as `open`, and adds signal handling, a log
  * and ports.
  */
+
 import { isObjectApp } from "../../../nodehost/objects.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import { formatHostPort, isLoopback, withPortOf } from "../../../shared/input/host-port.js";
+import { omitUndefined } from "../../../shared/input/omit-undefined.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogSizeSetting } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
@@ -20,6 +22,7 @@ import {
 import { checkSingleProcessSettings, type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
 import { quoteForShell } from "../common/escape.js";
 import type { Output } from "../common/output.js";
+import { flagNameOf } from "../flags/flag.js";
 import { loadApps } from "../process/apps.js";
 import { runHostStartHooks } from "../process/host-start.js";
 import { withIpv4Fallback } from "../process/ipv6.js";
@@ -111,12 +114,11 @@ function warningsOf(
   hasMain: boolean,
 ): string[] {
   const unused = Object.entries(origins).filter(([key, origin]) => origin !== "default" && !USED.has(key));
+  const ignored = hasMain ? [] : Object.keys(omitUndefined({ storage, changeLog, shards }));
   return [
     ...warnings,
     ...unused.map(([key, origin]) => `${key} (from ${origin}) has no effect in a deployment of one process`),
-    ...(storage === undefined || hasMain ? [] : ["--storage has no effect without a module of objects"]),
-    ...(changeLog === undefined || hasMain ? [] : ["--change-log has no effect without a module of objects"]),
-    ...(shards === undefined || hasMain ? [] : ["--shards has no effect without a module of objects"]),
+    ...ignored.map((key) => `--${flagNameOf(key)} has no effect without a module of objects`),
   ];
 }
 
