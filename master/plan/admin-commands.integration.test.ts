@@ -46,6 +46,21 @@ const drain = (world: World, hostIds: readonly string[], draining = true): void 
   assert.equal(result.code, "ok");
 };
 
+test("a shard is not degraded when its host is undrained at any point of the move", () => {
+  const shown = new Set<string>();
+  for (let passes = 1; passes < 16; passes++) {
+    const world = World.ready(4, many(4));
+    settled(world);
+    quiet(world);
+    drain(world, ["h1"]);
+    for (let pass = 0; pass < passes + 30; pass++) {
+      if (pass === passes) drain(world, ["h1"], false);
+      for (const { health } of world.step().shards) shown.add(health);
+    }
+  }
+  assert.deepEqual([...shown.difference(new Set(["healthy"]))], ["moving"]);
+});
+
 test("three of six hosts are drained at once: no quorum is lost, no replica moves twice, leaders move first", () => {
   const world = World.ready(6, many(20));
   settled(world);

@@ -28,8 +28,10 @@ export interface EventQuery {
   readonly hostId?: HostId;
   readonly sinceMs?: number;
   readonly untilMs?: number;
-  /** False leaves out the lists of outages. */
-  readonly listed?: boolean;
+  /** Selects only the events whose sequence is lower. */
+  readonly before?: number;
+  /** How many outages the reply lists at most. */
+  readonly listedMax?: number;
 }
 
 interface Selected {
@@ -44,7 +46,7 @@ export function buildEventListReply({ db }: { readonly db: MasterStateView }, qu
   const newestFirst = select(db, query);
   // If `after` is set, return the first events that follow it. Otherwise return the latest events.
   const chosen = query.after === 0 ? newestFirst.slice(0, limit) : newestFirst.slice(-limit);
-  let left = query.listed === false ? 0 : OUTAGES_LISTED_MAX;
+  let left = query.listedMax ?? OUTAGES_LISTED_MAX;
   const events = chosen.map((selected) => {
     const message = toEventMessage(db, selected, left);
     left -= message.outages.length;
@@ -55,7 +57,7 @@ export function buildEventListReply({ db }: { readonly db: MasterStateView }, qu
 
 /** Returns the matching events, newest first. An outage matches a period if any part of it lies within that period. */
 function select(db: MasterStateView, query: EventQuery): Selected[] {
-  const { after, hostId, sinceMs = 0, untilMs } = query;
+  const { after, before, hostId, sinceMs = 0, untilMs } = query;
   const scopes = scopesOf(db, query);
   const overlaps = (fromMs: number, toMs: number): boolean => toMs >= sinceMs && (!untilMs || fromMs <= untilMs);
   /** The end that later events record for each shard's outage. Only a query with `sinceMs` needs it. */
@@ -65,7 +67,7 @@ function select(db: MasterStateView, query: EventQuery): Selected[] {
     if (event.sequence <= after) break;
     const all = event.outages?.shards ?? [];
     if (sinceMs > 0) for (const one of all) if (one.endedAtMs > 0) endsMs.set(one.shardId, one.endedAtMs);
-    if (hostId && !isAboutHost(event, hostId)) continue;
+    if ((before && event.sequence >= before) || (hostId && !isAboutHost(event, hostId))) continue;
     const outages = all.filter(
       (one) =>
         scopes.every(({ shardIds }) => shardIds.has(one.shardId)) &&

@@ -6,6 +6,7 @@ import { collectKeyspaceStats, keyspaceSummaryOf } from "./keyspace-views.js";
 import type { LeadingMasterState } from "./leader-state.js";
 import { describeBrokenLinks, describeExcessiveRoundTrip } from "./network-notes.js";
 import { describeOverloadedHosts } from "./overload-notes.js";
+import { countRestrictedShards } from "./shard-restrictions.js";
 import {
   collectShardWarnings,
   countShardsByState,
@@ -42,6 +43,7 @@ export function* assessDeployment(
     hosts: countHostsByState(view),
     shards: countShardsShownInStatus(view.db, plan),
     shardStates: yield* countShardsByState(leading),
+    shardRestrictions: yield* countRestrictedShards(view),
     shardsUnknown,
     ...collectShardWarnings(leading),
     stalledReplicas: describeTroubledReplicas(plan),

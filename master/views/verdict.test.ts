@@ -12,6 +12,7 @@ const HEALTHY: VerdictFacts = {
   shardsUnknown: false,
   shardsRefusingWrites: 0,
   shardsNotSpread: 0,
+  shardRestrictions: {},
   hosts: { up: 3, removed: 1 },
   hostsDrained: 0,
   masters: [{ reachable: true }],
@@ -28,6 +29,7 @@ function verdictOf(facts: Partial<VerdictFacts>, states: Partial<typeof NO_SHARD
 
 test("the verdict names the worst problem of the shards", () => {
   assert.equal(verdictOf({}), "ok: All 4 shards healthy");
+  assert.equal(verdictOf({ shardRestrictions: { blocked: 1, limited: 2 } }), "ok: All 4 shards healthy; 1 blocked");
   assert.equal(verdictOf({}, { moving: 2 }), "busy: 2 of 4 shards moving");
   assert.equal(verdictOf({}, { moving: 2, degraded: 1 }), "warn: 1 of 4 shards degraded");
   assert.equal(verdictOf({}, { unknown: 2, degraded: 1 }), "warn: State of 2 of 4 shards unknown: waiting for reports");
@@ -43,6 +45,7 @@ test("healthy shards are not green while there is any warning", () => {
     { mode: "paused" },
     { mode: "warmingUp" },
     { shardsNotSpread: 1 },
+    { shardRestrictions: { full: 1 } },
     { masters: [{ reachable: false }] },
     { keyspaces: [{ problems: ["1 alarm fails"] }] },
     { backup: { needsAttention: true } },

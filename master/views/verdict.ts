@@ -6,6 +6,7 @@
 import { pluralize } from "../../shared/text/count.js";
 import { levelOfState, type StateLevel } from "../../shared/text/state-levels.js";
 import { AWAITS_RESTORE_TEXT } from "../../shared/types/deployment.js";
+import type { Restriction } from "./shard-restrictions.js";
 import type { ShardCountsByState } from "./shard-views.js";
 
 /** The state of the whole deployment. */
@@ -28,6 +29,7 @@ export interface VerdictFacts {
   readonly awaitsRestore?: boolean;
   readonly shardsRefusingWrites: number;
   readonly shardsNotSpread: number;
+  readonly shardRestrictions: Readonly<Partial<Record<Restriction, number>>>;
   readonly hosts: Readonly<Record<string, number>>;
   /** The number of draining hosts that have no members left. */
   readonly hostsDrained: number;
@@ -51,8 +53,10 @@ export function judgeDeployment(facts: VerdictFacts): DeploymentVerdict {
   const { level, text } = progressOf(facts);
   const warning = firstWarningOf(facts);
   if (warning !== undefined) return { level: "warn", text: `${text}, but ${warning}` };
-  const { hostsDrained } = facts;
-  return { level, text: hostsDrained === 0 ? text : `${text}; ${pluralize(hostsDrained, "host")} drained` };
+  const { hostsDrained, shardRestrictions } = facts;
+  const blocked = shardRestrictions.blocked && `${shardRestrictions.blocked} blocked`;
+  const drained = hostsDrained && `${pluralize(hostsDrained, "host")} drained`;
+  return { level, text: [text, blocked, drained].filter(Boolean).join("; ") };
 }
 
 function shareText(count: number, { shards }: VerdictFacts): string {
@@ -84,9 +88,11 @@ function firstWarningOf(facts: VerdictFacts): string | undefined {
     .filter(([state]) => ["warn", "bad"].includes(levelOfState(state)))
     .reduce((sum, [, count]) => sum + count, 0);
   const unreachable = facts.masters.filter(({ reachable }) => !reachable).length;
+  const { full = 0 } = facts.shardRestrictions;
   const warnings: readonly (readonly [boolean | undefined, string])[] = [
     [facts.mode === "paused", "the scheduler is paused"],
     [unhealthy > 0, `${pluralize(unhealthy, "host is", "hosts are")} unhealthy`],
+    [full > 0, `${full} ${full === 1 ? "is full and rejects" : "are full and reject"} writes`],
     [facts.hostNotes.length > 0, "hosts have failed recently"],
     [facts.overloadNotes.length > 0, "hosts are overloaded"],
     [facts.diskNotes.length > 0, "disk space is short"],

@@ -39,6 +39,16 @@ function rig(onDisk = false) {
 
 const NO_RATES = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0 };
 
+test("a shard is reported as full, and as no longer full, although its size has hardly changed", async () => {
+  const { replica, window } = rig();
+  const reported = [];
+  for (const isFull of [false, true, false]) {
+    Object.assign(replica, { limiter: { isFull: () => isFull } });
+    reported.push((await window(0))?.isFull);
+  }
+  assert.deepEqual(reported, [undefined, true, undefined]);
+});
+
 test("rates are means of a window, and the size is that of the log before the first snapshot", async () => {
   const { window } = rig();
   assert.deepEqual(await window(1_000), { ...NO_RATES, sizeBytes: 100_000 });

@@ -56,6 +56,7 @@ export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> 
   readonly raft: Pick<Replica["raft"], "role" | "commit">;
   readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine">;
   readonly snapshotter: Pick<Replica["snapshotter"], "newest" | "logBytes">;
+  readonly limiter?: { isFull(): boolean } | undefined;
 };
 
 interface ObjectEstimates {
@@ -133,6 +134,7 @@ export class ShardLoadMeter {
       sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
       ...(heapBytes > 0 && { heapBytes }),
       ...(logBytes > NOTICEABLE.logBytes && { logBytes }),
+      ...(isLeader && replica.limiter?.isFull() && { isFull: true }),
       ...(isLeader && estimatesOf(replica)?.[SPLIT_COST_FACTORS_METHOD]?.()),
     };
     const reported = known?.load;
@@ -147,6 +149,7 @@ export class ShardLoadMeter {
     const isNew =
       isNoticeable(reported, load) ||
       hasResized ||
+      load.isFull !== reported?.isFull ||
       Math.abs(heapBytes - heapBefore) > heapStep ||
       (isIdle && isBusy(reported));
     return { ...counts, load: isNew ? load : reported };

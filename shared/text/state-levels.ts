@@ -28,6 +28,10 @@ export const STATE_LEVELS = {
   inconsistent: "bad",
   deleting: "idle",
   deleted: "idle",
+  // What the limits of a shard do.
+  limited: "idle",
+  blocked: "idle",
+  full: "warn",
   // Hosts.
   up: "ok",
   restarted: "busy",

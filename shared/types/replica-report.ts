@@ -154,6 +154,8 @@ export interface ShardLoad {
    * Size of the log entries that a new replica needs after the snapshot. Absent if that is 128 KiB or less.
    */
   readonly logBytes?: number;
+  /** Set if the shard has reached its `maxBytes`, and accepts only deletions. */
+  readonly isFull?: boolean;
 }
 
 /**

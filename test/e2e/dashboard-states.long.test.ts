@@ -104,7 +104,7 @@ describe("the dashboard and status in every state", { skip: skipWithoutChromium(
     await agree("ok", /^All 8 shards healthy$/);
   });
 
-  step("limits, sizes and disks are shown, and limits leave the verdict alone", async () => {
+  step("limits, sizes and disks are shown", async () => {
     const { control, dashboard } = cluster;
     await cluster.run(["kv", "put", "1", "key", "x".repeat(50_000), "--config", cluster.configPath]);
     await control.changeShard(1, { maxBytes: "2MB", access: "read-only" });
@@ -125,6 +125,42 @@ describe("the dashboard and status in every state", { skip: skipWithoutChromium(
       assert.ok(Math.abs(disk - percent) < 5 && heap !== undefined, `disk ${disk}, heap ${heap}`);
     });
     await screens.assertReadable("host");
+    await screens.show(dashboard, "healthy");
+    await agree("ok", /^All 8 shards healthy; 1 blocked$/);
+  });
+
+  step("full, blocked and limited shards are marked, counted and found", async () => {
+    const { control, dashboard } = cluster;
+    await control.changeShard(1, { maxBytes: "10kB", access: "read-write" });
+    await control.changeShard(3, { access: "none" });
+    await control.changeShard(4, { maxCallsPerSecond: 100 });
+    await agree("warn", /^All 8 shards healthy, but 1 is full and rejects writes$/);
+    const output = new Printed(false);
+    await showStatus(output, control);
+    assert.match(output.text, /^limits +1 blocked, 1 full, 1 limited/m);
+    for (const [mark, row] of Object.entries({
+      full: /1\s+healthy\s+full/,
+      blocked: /3.*no access/s,
+      limited: /4.*limited/s,
+    })) {
+      await screens.show(dashboard, "healthy");
+      await screens.each(async (page) => {
+        assert.equal(await page.locator(".shard.restricted").count(), 3);
+        await page.getByRole("link", { name: `1 ${mark}` }).click();
+        await page.getByText("1 in total").waitFor();
+        assert.match(
+          await page
+            .locator("tbody")
+            .innerText()
+            .then((text) => text.replace("State", "")),
+          row,
+        );
+      });
+    }
+    await screens.show(`${dashboard}#/shard/1`, "full");
+    await screens.each(async (page) => assert.match(await page.locator(".why").innerText(), /^The shard has reached/));
+    for (const shardId of [1, 3, 4])
+      await control.changeShard(shardId, { maxBytes: 0, maxCallsPerSecond: 0, access: "read-write" });
     await screens.show(dashboard, "healthy");
     await agree("ok", /^All 8 shards healthy$/);
   });
@@ -161,6 +197,14 @@ describe("the dashboard and status in every state", { skip: skipWithoutChromium(
     assert.deepEqual(seen, new Set(["healthy", "moving"]));
     await agree("ok", /^All 8 shards healthy; 1 host drained$/);
     await screens.each((page) => page.getByText("drained, may be removed").waitFor());
+    await screens.each((page) => page.locator(".events li", { hasText: "operation.done" }).first().waitFor());
+    await screens.show(`${cluster.dashboard}#/operations`, "Operations");
+    await screens.each((page) => page.locator(".operation h3", { hasText: "acme" }).first().waitFor());
+    await screens.show(`${cluster.dashboard}#/hosts`, "Hosts");
+    await screens.each(async (page) => {
+      await page.getByLabel("State").selectOption("drained");
+      await page.getByText("1 in total").waitFor();
+    });
     await control.useHosts([host(0).hostId]);
   });
 

@@ -3,7 +3,7 @@
  * simulated; it has hosts that are down, and names that contain markup.
  */
 import assert from "node:assert/strict";
-import { after, before, describe, it } from "node:test";
+import { after, afterEach, before, describe, it } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { startHttpServer } from "../../deploy/server/http-server.js";
 import { answerDashboardQuery } from "../../master/api/dashboard/dashboard-queries.js";
@@ -38,12 +38,13 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   const complaints: string[] = [];
   let down = false;
   let head = {};
+  let shown = small;
 
   before(async () => {
     const ask = async (question: string): Promise<string> => {
       if (down) throw new Error("no master");
       const answer = JSON.parse(
-        await answerDashboardQuery({ ...small, slicer: new TimeSlicer(env, 500), about: ABOUT }, question),
+        await answerDashboardQuery({ ...shown, slicer: new TimeSlicer(env, 500), about: ABOUT }, question),
       );
       const json = JSON.stringify({ ...answer, head: { ...answer.head, ...head } });
       return json.replaceAll("name-7", JSON.stringify(MARKUP).slice(1, -1));
@@ -61,6 +62,10 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   after(async () => {
     await browser?.close();
     await server?.close();
+  });
+
+  afterEach(() => {
+    shown = small;
   });
 
   const show = async (hash: string, words: string): Promise<void> => {
@@ -167,6 +172,70 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     await page.getByRole("link", { name: "shard 12" }).focus();
     await page.keyboard.press("Enter");
     await page.getByRole("heading", { level: 1, name: "Shard 12" }).waitFor();
+  });
+
+  it("finds a shard by its name, and nothing for a long search or after the last page", async () => {
+    await show("shard/name-12", "Shard 12");
+    await show(`shards?search=${"あ".repeat(150)}`, "Shards");
+    await page.getByText("No matches.").waitFor();
+    await show("shards?after=500", "Shards");
+    await page.getByText("30 in total").waitFor();
+    await page.getByRole("link", { name: "Back" }).click();
+    await page.getByRole("link", { name: "shard 1 name-1", exact: true }).waitFor();
+  });
+
+  it("reaches all events, and links each shard of an outage", async () => {
+    const shards = Array.from({ length: 9 }, (_, i) => ({
+      shardId: i + 1,
+      beganAtMs: 1,
+      endedAtMs: 2,
+      isUpperBound: false,
+    }));
+    const events = Array.from({ length: 400 }, (_, i) => ({
+      ...{
+        sequence: i + 1,
+        atMs: small.view.wallClockMs,
+        severity: "info",
+        kind: "note",
+        subject: "",
+        text: `note ${i}.`,
+      },
+      ...(i === 399 && { outages: { shards, hostIds: [] } }),
+    }));
+    shown = { ...small, view: { ...small.view, db: { ...small.view.db, events: events as never } } };
+    await show("events", "Events");
+    await page.getByText("9 shards", { exact: true }).click();
+    assert.equal(await page.locator(".events details a:visible").count(), 9);
+    await page.getByRole("link", { name: "Older" }).click();
+    await page.getByText("note 0.").waitFor();
+    assert.equal(await page.locator(".events li").count(), 100);
+    await page.getByText("The masters keep no older events.").waitFor();
+  });
+
+  it("warns of a disk and a heap that are nearly full, and compares the hosts' heaps", async () => {
+    const disk = { diskUsedBytes: 97e9, diskFreeBytes: 3e9, diskSizeBytes: 100e9 };
+    const lastLoad = { ...disk, heapLiveBytes: 19e8, heapDataBytes: 18e8, heapLimitBytes: 2e9 };
+    shown = bigDeployment({ hosts: 3, shards: 3, silent: 0, zones: 1, lastLoad });
+    await show("", "but disk space is short");
+    for (const title of ["Disks", "Memory"])
+      await page.locator(".notes", { hasText: title }).getByRole("link", { name: "host-2:7500" }).first().waitFor();
+    await show("hosts", "Hosts");
+    await page.locator("[data-label=Heap]", { hasText: /95\s% of\s2.0\sGB/ }).waitFor();
+  });
+
+  it("keeps the list when the user searches while no master replies", async (t) => {
+    await show("shards", "Shards");
+    await page.getByText("30 in total").waitFor();
+    down = true;
+    t.after(() => {
+      down = false;
+    });
+    await page.getByRole("searchbox").fill("name-21");
+    await page.getByText("The masters do not answer").waitFor();
+    await page.waitForURL(/search=name-21/);
+    await page.waitForResponse(/search=name-21/);
+    assert.equal(await page.locator("tbody tr").count(), 30);
+    assert.equal(await page.getByRole("searchbox").inputValue(), "name-21");
   });
 
   it("counts down to the replacement of a silent host", async () => {

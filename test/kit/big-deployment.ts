@@ -24,6 +24,8 @@ export interface BigOptions {
   readonly zones: number;
   /** Time since they fell silent. By default long enough to count as down. */
   readonly silentForMs?: number;
+  /** Replaces figures of the last host. */
+  readonly lastLoad?: Partial<NodeHostInfo["load"]>;
 }
 
 const IDLE = { diskWriteMs: 1, loopDelayMs: 1, cpuPercent: 5, diskFull: false, writesPerSecond: 40 };
@@ -132,7 +134,11 @@ const NOBODY: Membership = {
   removed: new Set(),
 };
 
-function reportOf(i: number, { zones }: BigOptions, clusterInfo: readonly ClusterInfo[]): NodeHostInfo {
+function reportOf(
+  i: number,
+  { zones, hosts, lastLoad }: BigOptions,
+  clusterInfo: readonly ClusterInfo[],
+): NodeHostInfo {
   const hostId = hostIdOf(i);
   const leaders = clusterInfo.filter((one) => one.isLeader).length;
   const load = {
@@ -143,6 +149,7 @@ function reportOf(i: number, { zones }: BigOptions, clusterInfo: readonly Cluste
     diskSizeBytes: i * 1e9 + 2e12,
     rssBytes: 3e8,
     ...IDLE,
+    ...(i === hosts - 1 && lastLoad),
   };
   return info(hostId, 1, {
     dataSetId: hostId,

@@ -41,6 +41,8 @@ export interface DashboardHostSummary {
   readonly leaders: number;
   readonly diskUsedBytes: number;
   readonly diskFreeBytes: number;
+  readonly heapLiveBytes: number;
+  readonly heapLimitBytes: number;
   /** Entries per second that are committed by leaders on this host; 0 for a silent host. */
   readonly writesPerSecond: number;
   /** Time since the host's last report. */
@@ -67,8 +69,8 @@ export function* buildDashboardHostOverview(view: PlanView, max: number): Steppe
 }
 
 /**
- * Returns one page of the host table. Parameters: `state` (or "trouble" for all hosts that are not up), `search` (in
- * address, labels and id), and `after` (number of hosts to skip).
+ * Returns one page of the host table. Parameters: `state` (also a wanted one, or "trouble" for all hosts that are not
+ * up), `search` (in address, labels and id), and `after` (number of hosts to skip).
  */
 export function* getHostTablePage(view: PlanView, params: URLSearchParams): SteppedComputation<object> {
   const state = params.get("state") ?? "";
@@ -76,7 +78,9 @@ export function* getHostTablePage(view: PlanView, params: URLSearchParams): Step
   const after = parseWholeNumberParam("after", params.get("after") ?? "0");
   const cells = yield* cellsOf(view, (host) => isFound(host, search));
   const found = cells.filter((cell) => {
-    return state === "" || cell.state === state || (state === "trouble" && cell.state !== "up");
+    return (
+      state === "" || cell.state === state || cell.wanted === state || (state === "trouble" && cell.state !== "up")
+    );
   });
   return { hosts: found.slice(after, after + PAGE), found: found.length, after, limit: PAGE };
 }
@@ -148,6 +152,8 @@ function cellOf(host: HostMessage): DashboardHostSummary {
     writesPerSecond: load?.writesPerSecond ?? 0,
     diskUsedBytes: load?.diskUsedBytes ?? 0,
     diskFreeBytes: load?.diskFreeBytes ?? 0,
+    heapLiveBytes: load?.heapLiveBytes ?? 0,
+    heapLimitBytes: load?.heapLimitBytes ?? 0,
     silentMs,
   };
 }

@@ -12,19 +12,19 @@ const NOTES_MAX = 50;
 export function getOperationPanel({ view, plan }: LeadingMasterState) {
   const open = getOpenOperationRows(view, plan, OPEN_MAX);
   const ended = view.db.history.slice(-ENDED_MAX).reverse();
-  return { open, ended: ended.map((operation) => operationRow(plan, operation)) };
+  return { open, ended: ended.map((operation) => operationRow({ view, plan }, operation)) };
 }
 
 /** Returns dashboard rows for the oldest `max` operations that have not ended. */
 export function getOpenOperationRows(view: PlanView, plan: Plan, max: number) {
   const open = [...view.db.operations.values()].sort((a, b) => a.operationId - b.operationId);
-  return open.slice(0, max).map((operation) => operationRow(plan, operation));
+  return open.slice(0, max).map((operation) => operationRow({ view, plan }, operation));
 }
 
 /** All stored operations of one shard, newest first. */
 export function getShardOperationRows({ view, plan }: LeadingMasterState, shardId: number) {
   const all = [...view.db.history, ...view.db.operations.values()].filter((one) => one.shardId === shardId);
-  return all.reverse().map((operation) => operationRow(plan, operation));
+  return all.reverse().map((operation) => operationRow({ view, plan }, operation));
 }
 
 /**
@@ -40,7 +40,7 @@ function skippedCopySteps({ steps, step }: Operation): number {
   return isPromotion ? Math.min(step, join + 2) : 0;
 }
 
-function operationRow(plan: Plan, operation: Operation) {
+function operationRow({ view, plan }: LeadingMasterState, operation: Operation) {
   const { operationId, shardId, reason, state, createdAtMs, updatedAtMs } = operation;
   const skipped = skippedCopySteps(operation);
   const kind = skipped === 0 ? operation.kind : "promote";
@@ -51,5 +51,6 @@ function operationRow(plan: Plan, operation: Operation) {
   const notes = operation.history.slice(-NOTES_MAX).map(({ atMs, text }) => ({ wallClockMs: atMs, text }));
   const endedAtMs = state === "open" ? 0 : updatedAtMs;
   const detail = operationDetailText(plan, operation);
-  return { operationId, shardId, kind, reason, state, steps, step, detail, createdAtMs, endedAtMs, notes };
+  const shardName = view.db.shards.get(shardId)?.spec.name ?? "";
+  return { operationId, shardId, shardName, kind, reason, state, steps, step, detail, createdAtMs, endedAtMs, notes };
 }

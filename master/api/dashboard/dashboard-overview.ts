@@ -4,15 +4,15 @@ import { pick } from "../../../shared/pick.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { EventRecord } from "../../db/index.js";
 import type { MasterMember } from "../../members/index.js";
-import type { PlanView, ShardStatus } from "../../plan/index.js";
+import type { ShardStatus } from "../../plan/index.js";
 import { describeWaitReasons } from "../../plan/index.js";
-import { buildEventListReply } from "../../views/event-views.js";
 import { assessDeployment, type MasterFacts } from "../../views/health.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
+import { type Restriction, restrictionOf } from "../../views/shard-restrictions.js";
 import { isCutOffFromBus, isHealthyAndRetired, shardStateWithReason } from "../../views/shard-views.js";
 import { masterModeWithReason } from "../../views/views.js";
+import { getNotableEvents } from "./dashboard-events.js";
 import { buildDashboardHostOverview } from "./dashboard-hosts.js";
 import { getOpenOperationRows } from "./dashboard-operations.js";
 import { shorten } from "./shorten.js";
@@ -20,9 +20,6 @@ import { shorten } from "./shorten.js";
 const HOSTS_MAX = 2_000;
 const SHARDS_MAX = 512;
 const OPERATIONS_MAX = 12;
-const EVENTS_MAX = 20;
-/** Of the overview's events, this many are reserved for warnings about hosts. */
-const HOST_WARNINGS_MAX = 8;
 const NOTES_MAX = 20;
 const REASON_LENGTH_MAX = 200;
 const IMBALANCES: ReadonlySet<string> = new Set(["unevenLeaders", "unevenReplicas"]);
@@ -90,21 +87,8 @@ export function* getDashboardOverview(dashboard: DashboardContext): SteppedCompu
     ...hosts,
     shards,
     operations: getOpenOperationRows(view, plan, OPERATIONS_MAX),
-    events: notableEvents(view),
+    events: getNotableEvents(view),
   };
-}
-
-/**
- * Returns the latest events. One failed host causes events for each of its shards, and these must not push out their
- * cause. So the latest warnings about hosts are always included, and the routine events of operations are left out.
- */
-function notableEvents(view: PlanView) {
-  const isHostWarning = ({ kind, severity }: EventRecord): boolean => kind.startsWith("host.") && severity !== "info";
-  const isRoutine = ({ kind, severity }: EventRecord): boolean => kind.startsWith("operation.") && severity === "info";
-  const chosen = new Set(view.db.events.filter(isHostWarning).slice(-HOST_WARNINGS_MAX));
-  for (const event of view.db.events.toReversed()) if (chosen.size < EVENTS_MAX && !isRoutine(event)) chosen.add(event);
-  const events = view.db.events.filter((event) => chosen.has(event));
-  return buildEventListReply({ db: { ...view.db, events } }, { after: 0, limit: EVENTS_MAX, listed: false }).events;
 }
 
 interface ShardCell {
@@ -112,6 +96,7 @@ interface ShardCell {
   readonly name: string;
   readonly state: string;
   readonly reason: string;
+  readonly restriction: Restriction | undefined;
 }
 
 function allShards(leading: LeadingMasterState): ShardCell[] {
@@ -140,5 +125,6 @@ function cellOf(leading: LeadingMasterState, shardId: ShardId): ShardCell[] {
   const shard = leading.view.db.shards.get(shardId);
   if (shard === undefined) return [];
   const { state, reason } = shardStateWithReason(leading, shard);
-  return [{ shardId, name: shard.spec.name, state, reason: shorten(reason, REASON_LENGTH_MAX) }];
+  const restriction = restrictionOf(leading.view, shardId);
+  return [{ shardId, name: shard.spec.name, state, reason: shorten(reason, REASON_LENGTH_MAX), restriction }];
 }

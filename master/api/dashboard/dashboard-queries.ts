@@ -9,17 +9,17 @@
  *   load                                       curves of the whole deployment and of its busiest hosts
  *   shards?state=&search=&host=&after=&limit=  rows of shards with ids above `after`
  *   shards?sort=writes|reads|size&…            the shards with the highest load or size
- *   shard/<id>                                 one shard: output of `shard show` and `plan --shard`, and its history
+ *   shard/<id or name>                         one shard: output of `shard show` and `plan --shard`, and its history
  *   keyspaces?name=                            a summary of all keyspaces, and the details of the named one
  *   settings                                   limits and times of repair and balancing
  *   operations                                 open and recently finished operations
- *   events                                     the latest events
+ *   events?before=                             the latest events, or those below the sequence `before`
  */
 
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
-import { buildEventListReply } from "../../views/event-views.js";
+import { getEventPage } from "./dashboard-events.js";
 import { getHostPanel, getHostTablePage, hostDisplayName } from "./dashboard-hosts.js";
 import { getKeyspacePanel } from "./dashboard-keyspaces.js";
 import { getLoadPanel } from "./dashboard-load.js";
@@ -29,8 +29,8 @@ import { getShardPanel, getShardTablePage } from "./dashboard-shards.js";
 import { parseWholeNumberParam } from "./query-params.js";
 
 const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, keyspaces, operations, settings, events";
-const QUESTION_LENGTH_MAX = 500;
-const EVENTS_MAX = 300;
+/** The longest search of the page has 150 characters, and each can take nine when it is escaped. */
+const QUESTION_LENGTH_MAX = 2_000;
 const NAMES_MAX = 2_000;
 const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
 
@@ -69,7 +69,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
     case "shards":
       return yield* getShardTablePage(dashboard, params);
     case "shard":
-      return getShardPanel(dashboard, parseWholeNumberParam("the shard", id));
+      return getShardPanel(dashboard, id);
     case "keyspaces":
       return yield* getKeyspacePanel(dashboard, params.get("name"));
     case "settings":
@@ -77,7 +77,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
     case "operations":
       return getOperationPanel(dashboard);
     case "events":
-      return buildEventListReply(dashboard.view, { after: 0, limit: EVENTS_MAX, listed: false });
+      return getEventPage(dashboard.view, parseWholeNumberParam("before", params.get("before") ?? "0"));
     default:
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(path)} is asked, expected ${QUERIES}`);
   }

@@ -13,6 +13,7 @@ import { findReplacementThatSealed, membersOfShard, type ShardRecord } from "../
 import { buildEventListReply } from "../../views/event-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
+import { RESTRICTIONS, restrictionOf } from "../../views/shard-restrictions.js";
 import {
   isCutOffFromBus,
   keyspaceShardStateWithReason,
@@ -31,7 +32,7 @@ const EVENTS_MAX = 50;
 const REASON_LENGTH_MAX = 300;
 
 interface Filter {
-  /** A ShardState to match. "trouble" matches all shards that are not healthy, and "" matches any state. */
+  /** A ShardState or a Restriction to match. "trouble" matches all shards that are not healthy, and "" matches all. */
   readonly state: string;
   /** Words in lower case, all of which must match. */
   readonly search: readonly string[];
@@ -104,7 +105,7 @@ export function* selectShards(leading: LeadingMasterState, wanted: Wanted) {
     if (shard === undefined) return [];
     const text = shardStateWithReason(leading, shard);
     const message = toShardMessage(view, shard, { ...text, reason: shorten(text.reason, REASON_LENGTH_MAX) });
-    return [{ ...message, isSealed: isSealed(leading, shardId) }];
+    return [{ ...message, ...marksOf(leading, shardId) }];
   });
   return { shards, found, before, back: previous.ids[wanted.limit] ?? 0, limit: wanted.limit };
 }
@@ -115,16 +116,21 @@ export function* selectShards(leading: LeadingMasterState, wanted: Wanted) {
  */
 function* candidates(leading: LeadingMasterState, state: string): Generator<ShardRecord | undefined> {
   const { shards } = leading.view.db;
-  if (state === "" || state === "healthy" || isCutOffFromBus(leading)) yield* shards.values();
+  if (state === "" || state === "healthy" || isRestriction(state) || isCutOffFromBus(leading)) yield* shards.values();
   else for (const { shardId } of leading.plan.shards) yield shards.get(shardId);
 }
 
-function isSealed({ view }: LeadingMasterState, shardId: ShardId): boolean {
-  return findReplacementThatSealed(view.db, shardId) !== undefined;
+const isRestriction = (word: string): boolean => RESTRICTIONS.some((one) => one === word);
+
+/** What keeps clients from using a shard, although it may be healthy. */
+function marksOf({ view }: LeadingMasterState, shardId: ShardId) {
+  const isSealed = findReplacementThatSealed(view.db, shardId) !== undefined;
+  return { isSealed, restriction: restrictionOf(view, shardId) };
 }
 
 function isInState(leading: LeadingMasterState, shard: ShardRecord, wanted: string): boolean {
   if (wanted === "" || shard.tombstone) return shard.tombstone === (wanted === "tombstoned");
+  if (isRestriction(wanted)) return restrictionOf(leading.view, shard.shardId) === wanted;
   const { state } = shardStateWithReason(leading, shard);
   return wanted === "trouble" ? state !== "healthy" : state === wanted;
 }
@@ -171,14 +177,16 @@ class First {
 }
 
 /** Returns the details of one shard, with its planned actions, operations and events. Throws DL_ERR_SHARD_NOT_FOUND. */
-export function getShardPanel(leading: LeadingMasterState, shardId: ShardId) {
+export function getShardPanel(leading: LeadingMasterState, idOrName: string) {
   const { view, plan } = leading;
-  const { events } = buildEventListReply(view, { after: 0, limit: EVENTS_MAX, shardId, listed: false });
+  const shardId = /^\d+$/.test(idOrName) ? parseWholeNumberParam("the shard", idOrName) : view.db.names.get(idOrName);
+  if (shardId === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard has the name ${idOrName}`);
+  const { events } = buildEventListReply(view, { after: 0, limit: EVENTS_MAX, shardId, listedMax: 0 });
   const { actions, notDone } = buildPlanReply(leading, { dryRun: false, shardId });
   const shard = toDetailedShardMessage(view, plan, shardId);
   const replicas = shard.replicas.map((replica) => ({ ...replica, appliedText: appliedText(replica) }));
   return {
-    shard: { ...shard, replicas, isSealed: isSealed(leading, shardId) },
+    shard: { ...shard, replicas, ...marksOf(leading, shardId) },
     // Unlike the full explanation, this says that a shard is retired or sealed.
     summary: keyspaceShardStateWithReason(leading, shardId).reason,
     limitsText: limitsText(shard.limits ?? {}),

@@ -97,8 +97,8 @@ async function onFailure(where, error, signal) {
   if (error.status === 404 || error.status === 400) return showNotFound(where, error.message);
   if (!error.isUnreachable) await masters.learn();
   if (signal.aborted) return;
-  // The old content stays, unless it belongs to another page.
-  const { answers, atMs } = state.shown?.where.hash === where.hash ? state.shown : {};
+  // The old content stays, unless it belongs to another page. So typing into a list's search does not remove the list.
+  const { answers, atMs } = isSamePage(state.shown?.where, where) ? state.shown : {};
   showNoAnswer(error, answers && Date.now() - atMs);
   if (answers === undefined)
     showContent({ where }, h("p", { class: "quiet" }, "This page needs an answer from the masters."));
@@ -107,6 +107,8 @@ async function onFailure(where, error, signal) {
   if (other === undefined || signal.aborted) return;
   location.replace(`${other}/?${new URLSearchParams({ from: location.origin })}${location.hash}`);
 }
+
+const isSamePage = (before, where) => before?.name === where.name && before.id === where.id;
 
 function showNotFound(where, message) {
   clearHeader();
@@ -118,7 +120,7 @@ function showNotFound(where, message) {
 function showContent(shown, content) {
   const [before, { where }] = [state.shown?.where, shown];
   state.shown = shown;
-  if (before?.name !== where.name || before.id !== where.id) main.replaceChildren();
+  if (!isSamePage(before, where)) main.replaceChildren();
   show(main, content);
   // A field that the user has changed ignores its attributes, so it would keep its value on another page of the list.
   for (const field of state.typed === undefined ? main.querySelectorAll("[data-param]") : []) {

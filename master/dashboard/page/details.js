@@ -81,6 +81,11 @@ const PARTS = [
   ["last failure", "Last failure"],
 ];
 
+const REJECTIONS = {
+  full: "The shard has reached its maxBytes, and accepts only deletions. Delete data, or raise the limit.",
+  blocked: "The shard rejects calls because of its access setting.",
+};
+
 /** The explanation of the shard's state. The most useful lines come first. */
 function why({ shard, summary = "", planned, names }) {
   const lines = shard.reason.split("\n");
@@ -94,10 +99,12 @@ function why({ shard, summary = "", planned, names }) {
     return [h("dt", {}, kind), h("dd", {}, whom, reason !== "" && [": ", linked(reason, names)])];
   });
   const isHealthy = shard.state === "healthy";
-  const nothing = isHealthy && summary === "" && described.length + asked.length === 0;
+  const rejection = REJECTIONS[shard.restriction];
+  const nothing = isHealthy && summary === "" && rejection === undefined && described.length + asked.length === 0;
   return h(
     "section",
-    { class: `why ${levelOf(shard.state)}` },
+    { class: `why ${levelOf(isHealthy && rejection ? shard.restriction : shard.state)}` },
+    rejection && h("p", {}, rejection),
     isHealthy && summary !== "" && h("p", {}, linked(summary, names)),
     nothing && h("p", {}, icon("ok"), " The shard matches its specification. No action is needed."),
     h("dl", {}, described, asked),
@@ -170,7 +177,7 @@ export const hostPage = {
     const query = new URLSearchParams({ host: id, after: params.get("after") ?? "0" });
     return [`host/${encodeURIComponent(id)}`, `shards?${query}`];
   },
-  title: (_where, { host }) => `Host ${host.raftAddress}`,
+  title: (_where, { host, names }) => `Host ${names[host.hostId]}`,
   render({ id, params }, { host, contacts, curves, head, names }, shards) {
     const { labels, state } = host;
     const load = isSilent(host, head) ? undefined : host.load;
@@ -188,12 +195,13 @@ export const hostPage = {
       ["Apps", host.apps.join(", ")],
       ["Version", host.version !== "" && `${host.version}, feature level ${host.featureLevel}`],
       ["Started", host.startedAtMs > 0 && when(host.startedAtMs, head)],
+      ["Raft", host.raftAddress],
       ["API", host.apiAddress],
       ["Id", h("code", {}, host.hostId)],
     ];
     const shown = facts.filter(([, value]) => value !== false && value !== "");
     return [
-      h("h1", {}, host.raftAddress, " ", hostPills(host)),
+      h("h1", {}, names[host.hostId], " ", hostPills(host)),
       h(
         "dl",
         { class: "facts" },

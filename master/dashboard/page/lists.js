@@ -27,12 +27,26 @@ const HOST_STATES = [
   "failing",
   "isolated",
   "maintenance",
+  "draining",
+  "drained",
   "stopping",
   "unknown",
 ];
 /** Sort orders of the shards, by the value of `sort`. */
 const SORTS = { "": "id", writes: "most writes", reads: "most reads", size: "largest" };
-const SHARD_STATES = ["trouble", "healthy", "creating", "moving", "degraded", "unavailable", "unknown", "tombstoned"];
+const SHARD_STATES = [
+  "trouble",
+  "healthy",
+  "creating",
+  "moving",
+  "degraded",
+  "unavailable",
+  "unknown",
+  "tombstoned",
+  "full",
+  "blocked",
+  "limited",
+];
 const SEARCH_LENGTH_MAX = 150;
 
 const only = (params, ...names) => {
@@ -58,6 +72,7 @@ export const hostsPage = {
       !isSilent(host, head) &&
         host.diskUsedBytes > 0 &&
         usageText(host.diskUsedBytes, host.diskUsedBytes + host.diskFreeBytes),
+      !isSilent(host, head) && host.heapLimitBytes > 0 && usageText(host.heapLiveBytes, host.heapLimitBytes),
       linked(host.reason, names),
     ]);
     return [
@@ -75,6 +90,7 @@ export const hostsPage = {
           "Leaders",
           "Writes/s",
           "Disk",
+          "Heap",
           "Details",
         ],
         rows,
@@ -173,9 +189,20 @@ export const operationsPage = {
 };
 
 export const eventsPage = {
-  questions: () => ["events"],
+  questions: ({ params }) => [`events?${only(params, "before")}`],
   title: () => "Events",
-  render: (_where, answer) => [h("h1", {}, "Events"), events(answer.events, answer)],
+  render: ({ params }, answer) => [
+    h("h1", {}, "Events"),
+    events(answer.events, answer),
+    h(
+      "p",
+      { class: "pager" },
+      params.has("before") && h("a", { href: "#/events", rel: "first" }, "Latest"),
+      answer.older > 0
+        ? h("a", { href: `#/events?before=${answer.older}`, rel: "next" }, "Older")
+        : h("span", { class: "quiet" }, "The masters keep no older events."),
+    ),
+  ],
 };
 
 function sortField(params) {
@@ -217,14 +244,14 @@ function pager({ params, name, found, first, count, last, back }) {
     if (after > 0) query.set("after", String(after));
     return `#/${name}?${query}`;
   };
-  const isAll = count === found;
-  const range = isAll
-    ? `${number(found)} in total`
-    : `${number(first + 1)} to ${number(first + count)} of ${number(found)}`;
+  const range =
+    count === found || count === 0
+      ? `${number(found)} in total`
+      : `${number(first + 1)} to ${number(first + count)} of ${number(found)}`;
   return h(
     "p",
     { class: "pager" },
-    first > 0 && h("a", { href: to(back), rel: "prev" }, "Back"),
+    first > 0 && h("a", { href: to(count === 0 ? 0 : back), rel: "prev" }, "Back"),
     h("span", { class: "quiet" }, range),
     first + count < found && h("a", { href: to(last), rel: "next" }, "Next"),
   );

@@ -138,11 +138,11 @@ function hostMap({ hosts, more, names, head }) {
   const isSmall = hosts.length > CARDS_MAX;
   const most = Math.max(1, ...hosts.map((host) => host.members));
   const draw = (host) => (isSmall ? hostCell : hostCard)(host, { names, head }, most);
-  const byZone = [...groups(hosts, (host) => host.zone)].sort(([a], [b]) =>
+  const byZone = [...Map.groupBy(hosts, (host) => host.zone)].sort(([a], [b]) =>
     a.localeCompare(b, "en", { numeric: true }),
   );
   const zones = byZone.map(([zone, inZone]) => {
-    const machines = [...groups(inZone, (host) => host.machine || host.hostId)].map(([machine, on]) => {
+    const machines = [...Map.groupBy(inZone, (host) => host.machine || host.hostId)].map(([machine, on]) => {
       if (on.length === 1) return on.map(draw);
       return h("div", { class: "machine", "data-key": machine }, h("small", {}, machine), h("div", {}, on.map(draw)));
     });
@@ -160,16 +160,6 @@ function hostMap({ hosts, more, names, head }) {
     isSmall && h("p", { class: "quiet" }, "Each cell is a host. The fuller the cell, the more replicas the host has.");
   const rest = more > 0 && h("p", {}, `${plural(more, "more host")}, none in a worse state than these.`);
   return [h("div", { class: `zones${isSmall ? " small" : ""}` }, zones), hint, rest];
-}
-
-function groups(list, keyOf) {
-  const found = new Map();
-  for (const one of list) {
-    const key = keyOf(one);
-    if (found.has(key)) found.get(key).push(one);
-    else found.set(key, [one]);
-  }
-  return found;
 }
 
 /** The state of a host, or how far its drain is if nothing else is wrong with it. */
@@ -213,19 +203,24 @@ function hostCell(host, { names }, most) {
   );
 }
 
-function shardSummary({ shardCounts }) {
-  const shown = Object.keys(shardCounts).filter((state) => shardCounts[state] > 0);
-  const link = (state) => {
-    return h("a", { href: `#/shards?state=${state}` }, number(shardCounts[state]), " ", statePill(state));
-  };
+function shardSummary({ shardCounts, shardRestrictions }) {
+  const shown = Object.entries({ ...shardCounts, ...shardRestrictions }).filter(([, count]) => count > 0);
+  const link = ([state, count]) => h("a", { href: `#/shards?state=${state}` }, number(count), " ", statePill(state));
   return h("p", { class: "counts" }, shown.map(link));
 }
 
 function shardMap({ shards, shardCounts, names }) {
   const isAll = shards.length >= Object.values(shardCounts).reduce((sum, count) => sum + count, 0);
-  const cells = shards.map(({ shardId, name, state, reason }) => {
-    const label = `shard ${shardId}${name === "" ? "" : ` ${name}`}: ${state}${reason && `; ${named(reason, names)}`}`;
-    const attributes = { class: `shard ${levelOf(state)}`, title: label, "aria-label": label };
+  const cells = shards.map(({ shardId, name, state, reason, restriction }) => {
+    const facts = [state, restriction, named(reason, names)].filter(Boolean).join("; ");
+    const label = `shard ${shardId}${name === "" ? "" : ` ${name}`}: ${facts}`;
+    // A limit that is not reached leaves the cell green, with a dashed border.
+    const level = levelOf(state === "healthy" && restriction !== "limited" ? (restriction ?? state) : state);
+    const attributes = {
+      class: `shard ${level}${restriction ? " restricted" : ""}`,
+      title: label,
+      "aria-label": label,
+    };
     return h("a", { ...attributes, href: `#/shard/${shardId}`, "data-key": `s${shardId}` }, String(shardId));
   });
   const hint =

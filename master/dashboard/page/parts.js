@@ -31,10 +31,10 @@ export const hostPills = ({ state, wanted }) => [
 ];
 
 /** The state of a shard, and what keeps clients from using it although it may be healthy. */
-export function shardPills({ state, limits, isSealed }) {
+export function shardPills({ state, limits, isSealed, restriction }) {
   const access = limits?.access === "none" ? "no access" : limits?.access;
-  const restriction = isSealed ? "sealed" : access;
-  return [statePill(state), restriction !== undefined && [" ", pill("idle", restriction)]];
+  const mark = isSealed ? pill("idle", "sealed") : restriction && pill(levelOf(restriction), access ?? restriction);
+  return [statePill(state), mark && [" ", mark]];
 }
 
 /** True if the host's last report is known to be outdated, so that its figures say nothing about the present. */
@@ -185,7 +185,8 @@ const KINDS = {
 
 /** An operation with its completed, current and future steps. */
 export function operation(row, { head, names }) {
-  const { operationId, shardId, kind, reason, state, step, steps, detail, createdAtMs, endedAtMs, notes } = row;
+  const { operationId, shardId, shardName, kind, reason, state, step, steps, detail, createdAtMs, endedAtMs, notes } =
+    row;
   const marks = steps.map((one, at) => {
     const mark = state === "done" || at < step ? "done" : at > step ? "later" : state === "open" ? "now" : "failed";
     const where = one.targets.map((target, i) => [i > 0 && ", ", hostLink(target.hostId, names)]);
@@ -194,7 +195,7 @@ export function operation(row, { head, names }) {
     return h("li", { class: mark, ...current }, h("b", {}, label), h("small", {}, where));
   });
   const took = state === "open" ? head.wallClockMs - createdAtMs : endedAtMs - createdAtMs;
-  const title = [KINDS[kind] ?? kind, " ", shardLink(shardId)];
+  const title = [KINDS[kind] ?? kind, " ", shardLink(shardId, shardName)];
   return h(
     "article",
     { class: "operation", "data-key": `op${operationId}` },
@@ -218,16 +219,24 @@ function history(notes, { head, names }) {
   return h("details", {}, h("summary", {}, "History"), h("ul", { class: "plain" }, lines));
 }
 
+/** The text of an event names only the first shards of an outage. */
+function outageLinks(outages = [], shardCount = 0) {
+  const shards = new Map(outages.map(({ shardId, shardName }) => [shardId, shardLink(shardId, shardName)]));
+  const links = [...shards.values()].map((link, at) => [at > 0 && ", ", link]);
+  const more = shardCount > shards.size && ` and ${number(shardCount - shards.size)} more`;
+  return shards.size > 1 && h("details", {}, h("summary", {}, plural(shardCount, "shard")), links, more);
+}
+
 /** Shows the newest event first. */
 export function events(list, { head, names }) {
   if (list.length === 0) return h("p", { class: "quiet" }, "No events yet.");
   const rows = [...list]
     .reverse()
-    .map(({ sequence, wallClockMs, severity, kind, shardId, shardName, hostId, text }) => {
+    .map(({ sequence, wallClockMs, severity, kind, shardId, shardName, hostId, text, shardCount, outages }) => {
       // The subject of an event may be several hosts.
       const hosts = hostId?.match(HOST_ID)?.map((id, at) => [at > 0 && ", ", hostLink(id, names)]);
       const subject = hosts ?? (shardId > 0 && shardLink(shardId, shardName));
-      const message = h("span", {}, subject && [subject, ": "], linked(text, names));
+      const message = h("span", {}, subject && [subject, ": "], linked(text, names), outageLinks(outages, shardCount));
       return h(
         "li",
         { "data-key": `e${sequence}` },

@@ -129,11 +129,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   waits.push(...describeJointPair(facts), ...notLive(facts), ...findViolatedRules(ctx, facts));
   waits.push(...findFailingLeaderWork(facts));
   if (facts !== undefined) recordBrokenLinks(ctx, facts);
-  const health = healthOf(
-    ctx,
-    isRecordingMove(ctx, facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts,
-    step,
-  );
+  const health = healthOf(isRecordingMove(facts) ? deriveShardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
@@ -278,21 +274,14 @@ function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | unde
  * The caller then judges the shard's health by the leader's newer membership. By the outdated membership in shard 0,
  * the shard would seem degraded, although it is as healthy as before the change.
  */
-function isRecordingMove(
-  ctx: PlanContext,
-  facts: ShardFacts | undefined,
-): facts is ShardFacts & { readonly toConfirm: Membership } {
-  return facts?.toConfirm !== undefined && (facts.operation?.kind === "move" || isVacatingHost(ctx, facts));
+function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
+  return facts?.toConfirm !== undefined && isLosingMember(facts);
 }
 
-/**
- * True if a member must leave although it works, as in a drain. This stays true until the operation has ended, which is
- * shortly after the member has left.
- */
-function isVacatingHost(ctx: PlanContext, { members, operation }: ShardFacts): boolean {
+/** True if a member must leave although it works, as in a drain, or if the shard's operation removes one. */
+function isLosingMember({ members, operation }: ShardFacts): boolean {
   if (members.some((m) => m.eviction !== undefined && !isMemberUnhealthy(m))) return true;
-  const hostId = operation && stepTargetOf(operation, "remove")?.hostId;
-  return hostId !== undefined && (ctx.view.db.hosts.get(hostId)?.draining === true || ctx.reservedHosts.has(hostId));
+  return operation !== undefined && stepTargetOf(operation, "remove") !== undefined;
 }
 
 function leaderWait({ quorum, awaitedHostId }: ShardAssessment): WaitReason {
@@ -313,7 +302,7 @@ function isUnavailable(health: ShardHealth, facts: ShardFacts): boolean {
   return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStalled(facts);
 }
 
-function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): ShardHealth {
+function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   if (facts === undefined) return "creating";
   if (facts.inconsistent !== "") return "inconsistent";
   if (facts.verdict.quorum === "lost") return "quorumLost";
@@ -322,7 +311,8 @@ function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): 
   // A move changes where replicas are, not how many are live.
   const isLed = facts.leader !== undefined;
   if (isLed && facts.operation?.kind === "move" && isFullyReplicated(facts, (m) => m.live)) return "healthy";
-  if (isVacatingHost(ctx, facts) && hasOnlyWorkingMembers(facts)) return "moving";
+  const isShrinking = isLosingMember(facts) || step.wantedOperation?.kind === "remove";
+  if (isShrinking && hasOnlyWorkingMembers(facts)) return "moving";
   const { spec } = facts.shard;
   const exact = facts.voters.length === spec.voters && facts.nonVotings.length === facts.nonVoterSlots.wanted;
   const isIdle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
@@ -341,8 +331,9 @@ function isFullyReplicated(facts: ShardFacts, counts: (voter: MemberFacts) => bo
 }
 
 /**
- * True if the shard has all its members, and all of them work, apart from the one that its operation is adding. A drain
- * hands over the leadership. Until the new leader has reported their logs, the members are not live, although they work.
+ * True if the shard has all its members, and all of them work, apart from one that its operation is adding, or that a
+ * canceled operation has left. A drain hands over the leadership. Until the new leader has reported their logs, the
+ * members are not live, although they work.
  */
 function hasOnlyWorkingMembers(facts: ShardFacts): boolean {
   const { members, operation, leader } = facts;
@@ -350,7 +341,9 @@ function hasOnlyWorkingMembers(facts: ShardFacts): boolean {
   const awaitsLeader = ({ condition, match, progressProblem }: MemberFacts): boolean =>
     condition === (leader === undefined ? "unconfirmed" : "running") && match === 0 && progressProblem === undefined;
   const works = (m: MemberFacts): boolean => (m.live || awaitsLeader(m)) && !isMemberUnhealthy(m);
-  return isFullyReplicated(facts, works) && members.every((m) => m.replicaId === newId || works(m));
+  const isSpare = ({ replicaId, role }: MemberFacts): boolean =>
+    replicaId === newId || (role === "nonVoting" && facts.nonVoterSlots.wanted === 0);
+  return isFullyReplicated(facts, works) && members.every((m) => isSpare(m) || works(m));
 }
 
 /**

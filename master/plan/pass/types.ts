@@ -174,7 +174,7 @@ export type ShardHealth =
   /** The wanted number of members is live and caught up, and there is nothing to do. */
   | "healthy"
   | "creating"
-  /** The wanted number of members is live and caught up, but one of them must leave a host that still works. */
+  /** The wanted number of members is live and caught up, but one is leaving its host, or is not needed any more. */
   | "moving"
   /** The shard has a quorum, but is under-replicated or otherwise unhealthy. `doing` and `waits` say what happens. */
   | "degraded"

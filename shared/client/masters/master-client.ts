@@ -135,7 +135,7 @@ export class MasterClient {
     const status = await this.detailed.status(options);
     return {
       ...pick(status, "deploymentId", "leaderId", "mode", "reason", "hosts", "shards", "shardsDegraded"),
-      ...pick(status, "shardsUnavailable", "operationsOpen", "featureLevel"),
+      ...pick(status, "shardsUnavailable", "operationsOpen", "featureLevel", "shardRestrictions"),
       ...pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown", "shardStates", "verdict"),
       masters: status.masters.map((m) => pick(m, "replicaId", "apiAddress", "isLeader", "reachable", "version")),
     };

@@ -204,6 +204,8 @@ export interface MastersStatus {
   readonly shards: number;
   /** Number of shards in each state, without deleted ones. Empty if no leading master answers. */
   readonly shardStates?: Readonly<Record<string, number>>;
+  /** Number of shards that are "blocked" by their `access`, "full" at their `maxBytes`, or otherwise "limited". */
+  readonly shardRestrictions?: Readonly<Record<string, number>>;
   /** Shards that are neither healthy nor unavailable. `shardStates` tells them apart. */
   readonly shardsDegraded: number;
   readonly shardsUnavailable: number;
