@@ -326,7 +326,8 @@ function onAccepted(s: RaftState, peer: Progress, { index, hintIndex }: Replicat
   if (news && peer.inflight.count === 0) {
     peer.answerMs = Math.min(s.nowMs - peer.entriesSentMs, s.config.electionTimeoutMs / 4);
   }
-  if (peer.state === "probe") peer.becomeReplicate();
+  // The receiver of a snapshot may still acknowledge its old log. Continuing from there would send a second snapshot.
+  if (peer.state === "probe" && index + 1 >= Math.min(peer.next, s.log.first)) peer.becomeReplicate();
   else if (peer.state === "snapshot" && news && continues(s, peer, index)) peer.becomeReplicate();
   if (peer.next <= s.log.last || peer.commitSent < s.log.commit) s.replicateDue = true;
   // A write in progress counts as activity. On a busy host it can take longer than `quiesceAfterMs`, and the shard

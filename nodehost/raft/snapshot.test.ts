@@ -202,6 +202,23 @@ test("the state of an on-disk machine counts as committed at a start: a single l
   assert.equal(net.restart(1).raft.commit, 3);
 });
 
+test("an acknowledgement of the receiver's old log causes no second snapshot", () => {
+  const net = filled(10);
+  const leader = net.node(1);
+  const meta = net.snapshot(1);
+  net.isolate();
+  net.elapse(3 * HEARTBEAT);
+  assert.equal(leader.snapshotRequests.splice(0).length, 1);
+  leader.raft.snapshotSent(3, meta.index, true);
+  // The receiver acknowledges what is durable, which is its old log until the snapshot's record is written.
+  const { match = 0 } = leader.raft.status().peers.find((p) => p.replicaId === 3) ?? {};
+  const from = { shardId: SHARD, from: 3, to: 1, term: leader.raft.term, lineage: 0 };
+  const ack = { index: match, rejected: false, hintIndex: meta.index, hintTerm: 0 };
+  net.deliver({ type: MessageType.ReplicateResp, ...from, ...ack });
+  net.step(leader);
+  assert.equal(leader.snapshotRequests.length, 0);
+});
+
 test("a failed stream is tried again after an election timeout, not immediately", () => {
   const net = filled(10);
   const leader = net.node(1);
