@@ -90,12 +90,26 @@ const NOTHING: Omit<ShardCheckResult, "shard" | "status"> = {
 };
 
 export function checkShardAndPlanActions(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
+  reserveForAbandonedCopies(ctx, shard);
   const pass = withSupersededStops(planSupersededReplicaStops(ctx, shard), passMembers(ctx, shard));
   const split = shard.tombstone ? undefined : continueSplit(ctx, shard, pass.facts);
   if (split === undefined) return pass;
   const doing = [split.doing, pass.status.doing].filter((t) => t !== "").join("; ");
   const status = { ...pass.status, doing, waits: [...split.waiting, ...pass.status.waits] };
   return { ...pass, status, continues: [...split.actions, ...pass.continues] };
+}
+
+/**
+ * The new replica of a canceled operation keeps receiving data until it is stopped, and its host's report does not count
+ * that data yet. So its capacity stays reserved (simulator invariant M14).
+ */
+function reserveForAbandonedCopies({ view, capacity }: PlanContext, { shardId, confirmed, operationId }: ShardRecord): void {
+  const operation = view.db.operations.get(operationId);
+  const newId = operation && stepTargetOf(operation, "join")?.replicaId;
+  for (const { hostId, replicaId, info } of view.reports.replicasOf(shardId)) {
+    if (info?.catchingUp && replicaId !== newId && confirmed?.voters.has(replicaId) === false)
+      capacity.countSnapshotTransfer(hostId, shardId);
+  }
 }
 
 /** The stops are as urgent as restarts, and are also planned while the other rules wait for reports. */

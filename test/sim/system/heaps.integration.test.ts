@@ -6,7 +6,7 @@ import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { volume } from "../../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
-import { SystemRun } from "./seeded-run.js";
+import { SystemRun, systemRun } from "./seeded-run.js";
 
 const KB = 1_000;
 const SPARE = 4;
@@ -95,6 +95,10 @@ test("balancing moves shards to a small heap only while it stays below the warni
   restart(SPARE, 400 * KB);
   await world.when("it gets a replica", () => countOf(SPARE) > 0, 20_000);
   assertSafe();
+});
+
+test("the new replica of a canceled operation keeps its capacity until it is stopped", async () => {
+  assert.deepEqual((await systemRun(130_124)).failures, []);
 });
 
 test("with unequal heaps and shards, no fault or admin request leads the masters to overfill a host", async () => {
