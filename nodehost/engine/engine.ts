@@ -499,6 +499,7 @@ export class Engine {
     await receiveIncomingSnapshot(replica, { from, header, chunks }, this.#deps, {
       rate: this.#receiveRate,
       space: this.capacity.copies,
+      onNeeded: (needing) => this.#applying.needsSnapshot(needing),
     });
   }
 

@@ -20,6 +20,14 @@ export interface IncomingSnapshot {
   readonly chunks: SnapshotChunks;
 }
 
+/** What all incoming snapshots of a host share. */
+interface SnapshotIntake {
+  readonly rate: SnapshotRateLimiter;
+  readonly space: SnapshotSpace;
+  /** Called when a transfer begins that the replica needs. */
+  onNeeded(replica: Replica): void;
+}
+
 /**
  * Receives a snapshot, and resolves when it is durable or turns out not to be needed.
  *
@@ -34,7 +42,7 @@ export async function receiveIncomingSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
   deps: ReplicaDeps,
-  { rate, space }: { readonly rate: SnapshotRateLimiter; readonly space: SnapshotSpace },
+  { rate, space, onNeeded }: SnapshotIntake,
 ): Promise<void> {
   const { from, header, chunks } = incoming;
   const { shardId, to, term, lineage, snapshot } = header;
@@ -43,6 +51,7 @@ export async function receiveIncomingSnapshot(
   }
   refuseOld(replica, header);
   if (snapshot.index <= replica.raft.commit) return;
+  onNeeded(replica);
   const meter = new SnapshotTransferMeter(deps.env.now, rate);
   const watched = watch(space.checked(replica, snapshot.sizeBytes, meter.count(chunks)), () =>
     refuseOld(replica, header),

@@ -161,7 +161,7 @@ export const showShard = command("show <shard>", {
     const copies = shard.replicas.some(catchUpOf);
     const named = await fetchHostNameOrShortIdReplacer(admin);
     output.table(
-      ["REPLICA", "HOST", "ROLE", "LEADER", "APPLIED", "RUNNING", "FAULT", ...(copies ? ["COPY"] : [])],
+      ["REPLICA", "HOST", "ROLE", "LEADER", "APPLIED", "RUNNING", "FAULT", ...(copies ? ["CATCH-UP"] : [])],
       shard.replicas.map((r) => {
         return [
           r.replicaId,

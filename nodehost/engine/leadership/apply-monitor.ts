@@ -73,6 +73,11 @@ export class ApplyMonitor {
     this.#unready.started();
   }
 
+  /** Must be called when a replica begins to receive a snapshot. */
+  needsSnapshot(replica: Replica): void {
+    this.#unready.needsSnapshot(replica);
+  }
+
   /**
    * Checks the replicas; called on the host's tick. `steps` counts how often the engine has processed any replica.
    * While `steps` does not change, the host is idle. The monitor then does not look for more replicas to watch.

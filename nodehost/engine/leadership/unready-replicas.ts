@@ -1,7 +1,7 @@
 /**
  * Keeps leaderships and the reads of remote callers away from the replicas of this host that are not ready to serve. A
  * replica is unready in three cases:
- * - It has not caught up since its start. Calls would wait for its backlog.
+ * - It has not caught up since its start, or since it began to receive a snapshot. Calls would wait for its backlog.
  * - Its data is not checked yet after a crash. It may have lost a write.
  * - It leads while its host is still starting other replicas. Clients cannot reach the host during that time.
  *
@@ -9,7 +9,8 @@
  * - An unready replica always votes and acknowledges entries.
  * - It defers only to a ready voter that has recently answered (applying/willing-successors.ts). After a restart of all
  *   hosts there is no such voter, so neither the election nor a read is delayed.
- * - A replica that has caught up once stays caught up. Otherwise an overload would send all reads to the leader.
+ * - A replica that has caught up once stays caught up while its leader's log has the entries that it needs. Otherwise an
+ *   overload would send all reads to the leader.
  */
 import type { ApplyRespMessage } from "../../../shared/raft/message.js";
 import type { Index, ShardId, TimeMs } from "../../../shared/types/ids.js";
@@ -87,6 +88,12 @@ export class UnreadyReplicas {
   /** Must be called for every replica that starts. */
   started(): void {
     this.#lastStartMs = this.#runningMs();
+    this.#needsScan = true;
+  }
+
+  /** A replica that receives a snapshot can answer no read until it has restored it, as after a long freeze. */
+  needsSnapshot(replica: Replica): void {
+    replica.isCatchingUp = !replica.config.isWitness;
     this.#needsScan = true;
   }
 
@@ -187,11 +194,11 @@ export class UnreadyReplicas {
     const tookMs = Math.round(runningMs - open.sinceMs);
     if (hasCaughtUp(replica, open.leaderApplied)) {
       replica.isCatchingUp = false;
-      if (open.isLogged) logger.info({ shardId, replicaId, tookMs }, "the replica has caught up since its start");
+      if (open.isLogged) logger.info({ shardId, replicaId, tookMs }, "the replica has caught up");
     } else if (!open.isLogged && tookMs >= LOGGED_AFTER_MS && open.leaderApplied !== undefined) {
       open.isLogged = true;
       const entries = open.leaderApplied - replica.rsm.applied;
-      logger.info({ shardId, replicaId, entries }, "the replica is catching up after its start");
+      logger.info({ shardId, replicaId, entries }, "the replica is catching up");
     }
   }
 
@@ -203,7 +210,7 @@ export class UnreadyReplicas {
 
   #reasonOf({ isCatchingUp }: Replica): string {
     if (this.#isOpening) return "is on a host that is still starting";
-    return isCatchingUp ? "has not caught up since its start" : "is not checked yet after a crash";
+    return isCatchingUp ? "has not caught up yet" : "is not checked yet after a crash";
   }
 
   #runningMs(): TimeMs {

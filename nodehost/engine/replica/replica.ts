@@ -123,7 +123,7 @@ export class Replica
   trouble: ApplyTrouble | undefined;
   /** Measures how long committed entries wait to be applied. Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
-  /** True from the start until the replica has caught up with its shard once (leadership/unready-replicas.ts). */
+  /** True from its start, or from an incoming snapshot, until the replica has caught up (leadership/unready-replicas.ts). */
   isCatchingUp = false;
   /** True while this replica is not ready, and leaves the reads of remote callers to a voter that is. */
   defersReads = false;

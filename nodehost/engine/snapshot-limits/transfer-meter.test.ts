@@ -32,12 +32,14 @@ test("progress counts from where a transfer resumes, and includes only the chunk
 interface Conditions {
   readonly readMs?: number;
   readonly sendMs?: number;
+  /** The time from the last chunk until the receiver confirms the transfer. */
+  readonly endMs?: number;
   /** The latency of writes during the transfer, from the time since its last chunk. Before, writes took 5 ms. */
   readonly writeMs?: (sinceChunkMs: number) => number;
 }
 
 /** Sends 250 MB under a limit of 50 MB/s. Returns the speed in MB/s, and what has limited it. */
-async function transfer({ readMs = 0, sendMs = 0, writeMs = () => 5 }: Conditions): Promise<[number, unknown]> {
+async function transfer({ readMs = 0, sendMs = 0, endMs = 0, writeMs = () => 5 }: Conditions): Promise<[number, unknown]> {
   const world = new VirtualWorld(1);
   const { env } = world.hostEnv(silentLogger);
   const clients = new ClientDelay(env.now);
@@ -56,6 +58,7 @@ async function transfer({ readMs = 0, sendMs = 0, writeMs = () => 5 }: Condition
     }
   };
   await world.until(send());
+  await world.run(endMs);
   const { bytesPerSecond, limit } = meter.progress(0);
   return [Math.round(bytesPerSecond / 1e6), limit];
 }
@@ -64,6 +67,7 @@ test("a transfer names what limits it", async () => {
   assert.deepEqual(await transfer({}), [50, "bandwidth"]);
   assert.deepEqual(await transfer({ readMs: 26 }), [10, "source"]);
   assert.deepEqual(await transfer({ sendMs: 26 }), [10, "target"]);
+  assert.deepEqual(await transfer({ endMs: 20_000 }), [10, "target"]);
   assert.deepEqual(await transfer({ writeMs: (sinceChunkMs) => (sinceChunkMs < 100 ? 40 : 5) }), [6, "clients"]);
 });
 

@@ -30,6 +30,8 @@ export class SnapshotTransferMeter {
   /** The offset in the snapshot at which this transfer began. It is above 0 if an interrupted transfer was resumed. */
   #firstByte = 0;
   #beganMs: TimeMs;
+  /** When the last chunk has passed. From then on, the transfer waits for the receiver to store the snapshot. */
+  #endedMs = Number.POSITIVE_INFINITY;
 
   constructor(now: Env["now"], limiter: Pick<SnapshotRateLimiter, "paced">) {
     this.#now = now;
@@ -42,6 +44,7 @@ export class SnapshotTransferMeter {
     this.#firstByte = position;
     this.#sentBytes = position;
     this.#beganMs = this.#now();
+    this.#endedMs = Number.POSITIVE_INFINITY;
     let toldMs = this.#beganMs;
     for await (const chunk of this.#limiter.paced(chunks, this.#waitedMs)) {
       yield chunk;
@@ -50,14 +53,16 @@ export class SnapshotTransferMeter {
       toldMs = this.#now();
       this.onProgress?.();
     }
+    this.#endedMs = this.#now();
   }
 
   /** `totalBytes`: size of the snapshot, 0 if unknown. */
   progress(totalBytes: number): SnapshotTransferProgress {
     const seconds = Math.max(1, this.#now() - this.#beganMs) / 1_000;
     const bytesPerSecond = Math.round((this.#sentBytes - this.#firstByte) / seconds);
-    const longestMs = Math.max(...Object.values(this.#waitedMs));
-    const limit = longestMs > 0 && TRANSFER_LIMITS.find((cause) => this.#waitedMs[cause] === longestMs);
+    const waitedMs = { ...this.#waitedMs, target: this.#waitedMs.target + Math.max(0, this.#now() - this.#endedMs) };
+    const longestMs = Math.max(...Object.values(waitedMs));
+    const limit = longestMs > 0 && TRANSFER_LIMITS.find((cause) => waitedMs[cause] === longestMs);
     return { sentBytes: this.#sentBytes, totalBytes, bytesPerSecond, ...(limit && { limit }) };
   }
 }

@@ -171,7 +171,9 @@ export class SnapshotOutbox {
         Symbol.asyncIterator in chunks
           ? meter.count(chunks)
           : { from: (at: number) => meter.count(chunks.from(at), at) };
-      const about = () => ({ shardId, replicaId, to, index: meta.index, ...meter.progress(sending.totalBytes) });
+      // The size of a streamed snapshot is not known in advance.
+      const totalBytes = meta.sizeBytes || undefined;
+      const about = () => ({ shardId, replicaId, to, index: meta.index, ...meter.progress(0), totalBytes });
       meter.onProgress = () => logger.info(about(), "sending a snapshot, because the log lacks the member's entries");
       await transport.sendSnapshot(target, header, paced, this.#signal);
       logger.info(about(), "sent a snapshot");

@@ -10,13 +10,15 @@ import { kvPut, SHARD, SimCluster } from "./sim-cluster.js";
 const ELECTION_MS = 1_000;
 const UPDATE_MS = 25;
 const REMOTE = { isRemote: true, anyReplica: true };
+const SHORT_LOG = { snapshotEntries: 20, compactionOverhead: 5 };
+const RESTORE_MS = 10_000;
 const SEEDS = seedsOf(2, 20);
 
 /** Three hosts with a shard whose commands take `UPDATE_MS` each, or with an on-disk shard. */
-async function started(seed: number, { onDisk = false } = {}) {
+async function started(seed: number, { onDisk = false, compacts = false } = {}) {
   const cluster = await SimCluster.open({ seed, rttMs: 50 });
   const { world } = cluster;
-  const config = { shardId: SHARD, electionTicks: ELECTION_MS / 50 };
+  const config = { shardId: SHARD, electionTicks: ELECTION_MS / 50, ...(compacts && SHORT_LOG) };
   const pace = { updateMs: UPDATE_MS };
   const unchecked = new Set<number>();
   const { timers } = world.hostEnv(silentLogger).env;
@@ -26,8 +28,8 @@ async function started(seed: number, { onDisk = false } = {}) {
     create: () => ({
       update: () => pause(timers, pace.updateMs).then(() => ({ value: 1 })),
       lookup: () => undefined,
-      saveSnapshot: () => assert.fail("no snapshot is due"),
-      recoverFromSnapshot: () => assert.fail("no snapshot is due"),
+      saveSnapshot: () => assert.ok(compacts, "no snapshot is due"),
+      recoverFromSnapshot: () => pause(timers, RESTORE_MS).then(() => assert.ok(compacts, "no snapshot is due")),
       close() {},
     }),
   };
@@ -90,6 +92,19 @@ test("a restarted replica leaves remote reads and the leadership to others, unti
   const late = await read(follower);
   assert.ok(late.code === undefined && late.tookMs < 250, JSON.stringify(late));
   await world.until(cluster.host(leader).syncRequestLeaderTransfer(SHARD, follower + 1));
+  await cluster.close();
+});
+
+test("a replica that was cut off leaves remote reads to others while it restores a snapshot", async () => {
+  const { cluster, world, leader, follower, third, info, load, read } = await started(1, { compacts: true });
+  const others = [leader, third].map((number) => cluster.machine(number).address);
+  cluster.network.partition([cluster.machine(follower).address], others);
+  await load(10_000);
+  cluster.network.heal();
+  await load(RESTORE_MS / 2);
+  assert.deepEqual(await read(follower), { code: "DL_ERR_SHARD_NOT_READY", tookMs: 0 });
+  await world.when("it has caught up", () => info(follower).catchingUp === undefined, 2 * RESTORE_MS);
+  assert.equal((await read(follower)).code, undefined);
   await cluster.close();
 });
 
