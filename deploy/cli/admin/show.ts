@@ -69,7 +69,8 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   for (const line of [...stalledReplicas, ...shardNotes])
     output.line(`           ${output.paint("yellow", output.named(line))}`);
   const restricted = Object.entries(status.shardRestrictions ?? {}).sort();
-  if (restricted.length > 0) output.line(`limits     ${restricted.map(([name, count]) => `${count} ${name}`).join(", ")}`);
+  if (restricted.length > 0)
+    output.line(`limits     ${restricted.map(([name, count]) => `${count} ${name}`).join(", ")}`);
   for (const note of overloadNotes) output.line(`overload   ${output.paint("yellow", output.named(note))}`);
   if (machineLoss !== "") output.line(`capacity   ${output.named(machineLoss)}`);
   for (const note of diskNotes) output.line(`disks      ${output.paint("yellow", output.named(note))}`);

@@ -68,7 +68,7 @@ export function memberOptionsOf(flags: Flags<ReturnType<typeof memberFlags>>): P
 export const LIMIT_FLAGS = {
   maxBytes: text("<size>", "reject writes that add data at this size, such as 500MB; or unlimited"),
   maxCallsPerSecond: parsed(parseRate, "<number>", "reject reads and writes above this rate; or unlimited"),
-  access: parsed(parseAccess, "<mode>", "read-write, read-only or none; see docs/operate/tenant-limits.md"),
+  access: parsed(parseAccess, "<mode>", "read-write, read-only or none; see docs/operate/tenants.md"),
 };
 
 export function limitOptionsOf({ maxBytes, maxCallsPerSecond, access }: Flags<typeof LIMIT_FLAGS>): LimitOptions {

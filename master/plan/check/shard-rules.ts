@@ -103,7 +103,10 @@ export function checkShardAndPlanActions(ctx: PlanContext, shard: ShardRecord): 
  * The new replica of a canceled operation keeps receiving data until it is stopped, and its host's report does not count
  * that data yet. So its capacity stays reserved (simulator invariant M14).
  */
-function reserveForAbandonedCopies({ view, capacity }: PlanContext, { shardId, confirmed, operationId }: ShardRecord): void {
+function reserveForAbandonedCopies(
+  { view, capacity }: PlanContext,
+  { shardId, confirmed, operationId }: ShardRecord,
+): void {
   const operation = view.db.operations.get(operationId);
   const newId = operation && stepTargetOf(operation, "join")?.replicaId;
   for (const { hostId, replicaId, info } of view.reports.replicasOf(shardId)) {

@@ -52,7 +52,11 @@ export class MetricsRenderer {
     const damaged = sum(({ rsm }) => Number(rsm.damage !== undefined));
     this.#set("drumline_replicas_damaged", "Replicas whose state machines have damaged data", damaged);
     const catchingUp = sum(({ working, isCatchingUp }) => Number(working && isCatchingUp));
-    this.#set("drumline_replicas_catching_up", "Replicas that have not caught up since their start", catchingUp);
+    this.#set(
+      "drumline_replicas_catching_up",
+      "Replicas that have not caught up since their start, or need a snapshot",
+      catchingUp,
+    );
     const unchecked = sum(({ rsm }) => Number(rsm.isUnchecked === true));
     this.#set(
       "drumline_replicas_unchecked",

@@ -39,7 +39,12 @@ interface Conditions {
 }
 
 /** Sends 250 MB under a limit of 50 MB/s. Returns the speed in MB/s, and what has limited it. */
-async function transfer({ readMs = 0, sendMs = 0, endMs = 0, writeMs = () => 5 }: Conditions): Promise<[number, unknown]> {
+async function transfer({
+  readMs = 0,
+  sendMs = 0,
+  endMs = 0,
+  writeMs = () => 5,
+}: Conditions): Promise<[number, unknown]> {
   const world = new VirtualWorld(1);
   const { env } = world.hostEnv(silentLogger);
   const clients = new ClientDelay(env.now);

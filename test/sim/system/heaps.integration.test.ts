@@ -98,7 +98,7 @@ test("balancing moves shards to a small heap only while it stays below the warni
 });
 
 test("the new replica of a canceled operation keeps its capacity until it is stopped", async () => {
-  assert.deepEqual((await systemRun(130_124)).failures, []);
+  assert.equal((await systemRun(130_124)).problem, "");
 });
 
 test("with unequal heaps and shards, no fault or admin request leads the masters to overfill a host", async () => {
