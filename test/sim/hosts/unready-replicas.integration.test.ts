@@ -28,7 +28,7 @@ async function started(seed: number, { onDisk = false, compacts = false } = {}) 
     create: () => ({
       update: () => pause(timers, pace.updateMs).then(() => ({ value: 1 })),
       lookup: () => undefined,
-      saveSnapshot: () => assert.ok(compacts, "no snapshot is due"),
+      saveSnapshot: async () => assert.ok(compacts, "no snapshot is due"),
       recoverFromSnapshot: () => pause(timers, RESTORE_MS).then(() => assert.ok(compacts, "no snapshot is due")),
       close() {},
     }),
