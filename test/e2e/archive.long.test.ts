@@ -17,7 +17,6 @@ import { eventually } from "../kit/wait.js";
 import { ARCHIVES, accounts, Bank, Depositors, GUIDE, PRINTED_TIME } from "./kit-archive.js";
 import { Account } from "./kit-archive-app.js";
 
-
 async function open(t: TestContext, count: number, callers: number) {
   const bank = await Bank.create(t);
   await bank.serve();
