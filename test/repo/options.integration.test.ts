@@ -22,7 +22,7 @@ import { ENTRY_POINTS, findOptionParameters, type OptionParameter } from "./opti
 
 /** Interfaces that an application implements and Drumline calls, and the calls between Drumline's own parts. */
 const PORTS =
-  /^(Bus|Files|IMasterClient|Kv(Shards|Writer)|MasterClientHost|Object(Calls|Peers)|PeerRules|PortFactories|RunningInstance|Transport(Handler|Harness))$/;
+  /^(Bus|Files|IMasterClient|Kv(Shards|Writer)|MasterClientHost|Object(Calls|Peers)|PeerRules|PortFactories|RunningInstance|\w*StateMachine|Transport(Handler|Harness))$/;
 /** Errors take the options of `Error`, and a simulated disk opens a file like a real one. */
 const EXEMPT = /^(\S+ new (Op|FatalStorage)Error|SimDisk open)$/;
 
