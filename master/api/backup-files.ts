@@ -57,7 +57,7 @@ export async function listBackups(master: Master, backupDir: string | undefined,
     const same = (byId.get(id) ?? []).sort((a, b) => rank(a) - rank(b));
     const isShared = same.length === lists.length && same.every(({ state }) => state === same[0]?.state);
     const isKnownShared = isShared && (lists.length > 1 || unanswered.length === 0);
-    return same.slice(0, 1).map((best) => (isKnownShared || best.directory === "" ? { ...best, masterId: 0 } : best));
+    return same.slice(0, 1).map((best) => (isKnownShared || !best.directory ? { ...best, masterId: 0 } : best));
   });
   return { backups, unanswered };
 }
