@@ -11,9 +11,9 @@ export {
   usedReplicaIds,
   writeExport,
 } from "./api/index.js";
-export type { StoredDataFinding } from "./objects/admin/findings.js";
-export { ReleaseCheck, type ReleaseDataCheckReport } from "./objects/admin/release-check.js";
 export { decodeFeedPosition, type FeedPosition } from "./objects/feed/feed-position.js";
+export type { StoredDataFinding } from "./objects/release-check/findings.js";
+export { ReleaseCheck, type ReleaseDataCheckReport } from "./objects/release-check/release-check.js";
 export {
   isObjectSnapshot,
   readSnapshotInventory,

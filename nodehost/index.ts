@@ -1,5 +1,6 @@
 /** Public API of the library: `import { NodeHost } from "drumline"`. */
 
+export type { CertificateFiles, MutualTls } from "../shared/access/tls/index.js";
 export type { NatsAccess } from "../shared/bus/nats-access.js";
 export type { Env, Logger, Metrics } from "../shared/env/env.js";
 export {
@@ -13,7 +14,6 @@ export {
 } from "../shared/errors.js";
 export { LIMITS } from "../shared/limits.js";
 export { type Entry as LogEntry, type EntrySession, EntryType } from "../shared/raft/block.js";
-export type { CertificateFiles, MutualTls } from "../shared/tls/index.js";
 export type { WriteRefusal } from "../shared/types/capacity.js";
 export type { NodeHostInfo } from "../shared/types/host-report.js";
 export type { HostRequest, HostResult } from "../shared/types/host-request.js";

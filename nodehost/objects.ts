@@ -12,6 +12,9 @@ export type {
 } from "../shared/client/objects/index.js";
 export type { ClientFollowOptions, HandleOptions, ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
+export type { Attachment, WebServer } from "../shared/client/web/gateway/attach.js";
+export type { PageStats } from "../shared/client/web/gateway/monitor.js";
+export type { AttachOptions, Login, PageLimits } from "../shared/client/web/gateway/options.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
 export type {
   ChangeBatch,
@@ -75,9 +78,6 @@ export { GiveUp, RetryAfter } from "../shared/objects/retry.js";
 export type { ArgumentSchema } from "../shared/objects/schemas.js";
 export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
 export type { ObjectStorage } from "../shared/types/storage.js";
-export type { Attachment, WebServer } from "../shared/web/gateway/attach.js";
-export type { PageStats } from "../shared/web/gateway/monitor.js";
-export type { AttachOptions, Login, PageLimits } from "../shared/web/gateway/options.js";
 export { isObjectApp, type ObjectAppOptions, objectApp } from "./objects/app.js";
 export type { ObjectCallsOptions } from "./objects/host-objects.js";
 export type { ServeObjectsOptions } from "./objects/http/gateway.js";

@@ -159,7 +159,11 @@ async function buildDist(scope, force) {
 /** Writes `drumline/browser` as the one file that `attach` serves. It fails if the client imports a module of Node. */
 export async function bundleBrowserClient() {
   const esbuild = await import("esbuild");
-  const files = { entryPoints: ["shared/web/browser/index.ts"], outfile: "dist/browser.min.mjs", absWorkingDir: root };
+  const files = {
+    entryPoints: ["shared/client/web/browser/index.ts"],
+    outfile: "dist/browser.min.mjs",
+    absWorkingDir: root,
+  };
   await esbuild.build({ ...files, bundle: true, minify: true, format: "esm", target: "es2022", logLevel: "error" });
 }
 

@@ -22,12 +22,12 @@ const ENTRIES = [
   ["drumline/kv", "nodehost/kv.d.ts"],
   ["drumline/objects", "nodehost/objects.d.ts"],
   ["drumline/objects/testing", "nodehost/testkit/test-objects.d.ts"],
-  ["drumline/react", "shared/web/react/index.d.ts"],
+  ["drumline/react", "shared/client/web/react/index.d.ts"],
   ["drumline/server", "deploy/server/index.d.ts"],
   ["drumline/testing", "nodehost/testing.d.ts"],
   // This entry comes last, because test/compat/api.ts compares the first export of each name, and `drumline/objects`
   // also exports a `connect`.
-  ["drumline/browser", "shared/web/browser/index.d.ts"],
+  ["drumline/browser", "shared/client/web/browser/index.d.ts"],
 ];
 const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope;
 const HEAD = `The public interface of the package: generated from the compiled declarations by "node deploy/build/gen-api.mjs"

@@ -12,10 +12,10 @@ import { fileURLToPath } from "node:url";
 import { NodeHost } from "../../nodehost/index.js";
 import { defineObject, objectApp } from "../../nodehost/objects.js";
 import { Access } from "../../shared/access/index.js";
-import { startEmbeddedBroker } from "../../shared/broker/embedded-broker.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { longTest } from "../../test/kit/volume.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
+import { startEmbeddedBroker } from "./broker/embedded-broker.js";
 import { freePortTriples } from "./local/ports.js";
 import { tryFetchMasterStatus } from "./process/find-shard-zero.js";
 

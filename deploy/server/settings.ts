@@ -1,9 +1,9 @@
 /** The settings that apply to a single-process deployment, and the addresses that follow from them. */
 
+import type { MutualTls } from "../../shared/access/tls/index.js";
 import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
 import { formatHostPort } from "../../shared/input/host-port.js";
 import { omitUndefined } from "../../shared/input/omit-undefined.js";
-import type { MutualTls } from "../../shared/tls/index.js";
 
 /**
  * Keys of the settings that apply to a single-process deployment. The other settings concern NATS, Raft ports, or the

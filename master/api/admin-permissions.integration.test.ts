@@ -6,9 +6,9 @@ import { Client, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/grpc/grpc-service.js";
 import { NODE_HOST_REQUIRED_ROLES } from "../../nodehost/grpc/permissions.js";
 import { Access, Guard } from "../../shared/access/index.js";
+import { CALLER_ROLES, type Role, roleIncludes } from "../../shared/access/tls/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { CALLER_ROLES, type Role, roleIncludes } from "../../shared/tls/index.js";
 import {
   CALLS_STREAM_METHOD,
   callUnary,

@@ -12,11 +12,11 @@ import {
   INSECURE_NOTICE,
   refuseOtherDeployments,
 } from "../../shared/access/index.js";
+import type { MutualTls } from "../../shared/access/tls/index.js";
 import { natsUrlWithoutCredentials } from "../../shared/bus/index.js";
 import { toRestoreCopyRequest } from "../../shared/client/masters/backup-calls.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import {
   createGrpcHandlers,

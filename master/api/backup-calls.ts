@@ -3,11 +3,11 @@
  * also has the calls with which the leading master queries the other masters.
  */
 import * as path from "node:path";
+import { producerToIterable } from "../../shared/collections/pulled.js";
 import { pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
-import { producerToIterable } from "../../shared/pulled.js";
 import {
   type GrpcHandlers,
   type MASTER_SERVICE,

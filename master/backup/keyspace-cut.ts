@@ -17,9 +17,9 @@
  * (nodehost/rsm/seal.ts) refuses a hold and needs none, because its state never changes again.
  */
 
-import { backoffMs } from "../../shared/backoff.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { backoffMs } from "../../shared/retries/backoff.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
 /** A state of a shard that a host retains for a later export, until `close` is called. */

@@ -3,7 +3,7 @@
  * effective clock (listening-clock.ts), and the host's repeated failures.
  */
 
-import { backoffMs } from "../../shared/backoff.js";
+import { backoffMs } from "../../shared/retries/backoff.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/host-report.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { startEmbeddedBroker } from "../../deploy/cli/broker/embedded-broker.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { NodeHost } from "../../nodehost/index.js";
-import { startEmbeddedBroker } from "../../shared/broker/embedded-broker.js";
 import { createNatsBus } from "../../shared/bus/index.js";
 import { TIMING } from "../../test/kit/deployment.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";

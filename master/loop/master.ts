@@ -4,6 +4,7 @@
  */
 
 import type { NodeHostOptions } from "../../nodehost/index.js";
+import type { MutualTls } from "../../shared/access/tls/index.js";
 import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../shared/bus/port.js";
 import { withMessageSigning } from "../../shared/bus/signed-bus.js";
 import { masterSelfProbeSubjectPattern, registrySubject } from "../../shared/bus/subjects.js";
@@ -12,7 +13,6 @@ import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { pluralize } from "../../shared/text/count.js";
-import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/registry.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
 import {

@@ -2,8 +2,9 @@
  * Tracks the expiry times of the masters' certificates, and collects the masters' warnings about access. The leader
  * polls the other masters to see changes.
  */
+
+import { ExpiryWatch, type MutualTls } from "../../shared/access/tls/index.js";
 import { type Env, noMetrics } from "../../shared/env/env.js";
-import { ExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
 import type { CertificateExpiry } from "../../shared/types/host-report.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { MasterPeers } from "./master-peers.js";

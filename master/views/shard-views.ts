@@ -1,8 +1,8 @@
 /** Converts shards into the messages of the admin API, with each shard's state, the reason for it, and its replicas. */
 
 import { roundedShareOfLimits } from "../../shared/codec/limit-shares.js";
+import { EMPTY_LIST } from "../../shared/collections/lazy-list.js";
 import { OpError } from "../../shared/errors.js";
-import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { catchUpText } from "../../shared/text/size-text.js";
 import type { ShownState } from "../../shared/text/state-levels.js";

@@ -2,10 +2,11 @@
  * Connects a host to its masters, either with a custom client from the options or with the default client on the
  * message bus. The default client signs its messages if the host has a certificate.
  */
+
+import type { MutualTls } from "../../shared/access/tls/index.js";
 import { connectNats, withMessageSigning } from "../../shared/bus/index.js";
 import type { Bus } from "../../shared/bus/port.js";
 import type { Env } from "../../shared/env/env.js";
-import type { MutualTls } from "../../shared/tls/index.js";
 import type { IMasterClient, MasterClientHost } from "../api/options/imaster-client.js";
 import type { MasterLink } from "../api/options/options.js";
 import { discoverDeployment, NatsMasterClient, type NatsMasterClientOptions } from "./nats-master-client.js";

@@ -3,10 +3,11 @@
  * example when the shard's state is final after a freeze, so that the host can report that result right away. A prompt
  * report matters, because the shard stays paused until the masters have seen the result.
  */
-import { backoffMs } from "../../shared/backoff.js";
+
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { encodeShardOperationCall } from "../../shared/objects/operations.js";
+import { backoffMs } from "../../shared/retries/backoff.js";
 import type { HostAction } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { NewChild } from "../../shared/types/split.js";

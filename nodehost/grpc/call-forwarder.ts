@@ -18,6 +18,7 @@
 
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ApiNetwork, copyCallerMetadata } from "../../shared/access/index.js";
+import type { MutualTls } from "../../shared/access/tls/index.js";
 import {
   ANSWER_GRACE_MS,
   canRetryOnAnotherHost,
@@ -32,7 +33,6 @@ import {
 import type { Metrics } from "../../shared/env/env.js";
 import { REAL_CLIENT_ENV } from "../../shared/env/plain-env.js";
 import { hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
-import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { DEPLOYMENT_METADATA_KEY, type Received, type Sent } from "../../shared/wire/index.js";
 import type { RegistryFeed } from "../background/registry-feed.js";

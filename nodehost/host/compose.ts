@@ -3,6 +3,7 @@
  * to the engine. If a step fails, everything that was opened is closed.
  */
 
+import { openCertificates } from "../../shared/access/tls/index.js";
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { TextMetrics, teeMetrics } from "../../shared/env/text-metrics.js";
@@ -12,7 +13,6 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { parseHostPort } from "../../shared/input/host-port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import { openCertificates } from "../../shared/tls/index.js";
 import { fetchDeploymentId } from "../agent/find-deployment.js";
 import { EventHub } from "../api/events/event-hub.js";
 import { LeaderHub } from "../api/events/leader-hub.js";

@@ -4,12 +4,12 @@
  */
 
 import { Guard, INSECURE_NOTICE } from "../../shared/access/index.js";
+import { ExpiryWatch } from "../../shared/access/tls/index.js";
 import type { Env } from "../../shared/env/env.js";
 import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { withPortOf } from "../../shared/input/host-port.js";
-import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, CREATE_DISK_STATE_MACHINE } from "../../shared/types/storage.js";

@@ -7,7 +7,7 @@
  * Invariants: ranges are sorted, disjoint and within [first, last]. In a running host they cover [first, last]
  * completely. During recovery, missing segments may leave holes. `hole` finds these holes at the end of recovery.
  */
-import { copyAndAppend } from "../../shared/lazy-list.js";
+import { copyAndAppend } from "../../shared/collections/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 
 /**

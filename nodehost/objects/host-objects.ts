@@ -27,15 +27,14 @@ import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/options/call-options.js";
 import { type HostOperationDeps, runHostOperation } from "./admin/shard-operations.js";
-import { createSplitHooks } from "./admin/split-requests.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./admission/heap-budgets.js";
 import { type MethodNamesByType, RolloutDetector, UnknownMethod } from "./calls/rollout-detector.js";
 import { AppInvoker } from "./commands/app-invoker.js";
+import { CrashMarker } from "./crashes/crash-marker.js";
+import { Watchdog } from "./crashes/watchdog.js";
 import { EffectLimiter } from "./effects/effect-limiter.js";
 import { EffectScopes } from "./effects/effect-scopes.js";
 import { InterruptedAttempts } from "./effects/interrupted-attempts.js";
-import { CrashMarker } from "./guards/crash-marker.js";
-import { FIXED_SHARD_MEMORY_BUDGETS, HeapBudgets } from "./guards/heap-budgets.js";
-import { Watchdog } from "./guards/watchdog.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
 import { ObjectReplica } from "./object-replica.js";
@@ -43,6 +42,7 @@ import { HostObjectClient } from "./ports/host-object-client.js";
 import type { ObjectHost } from "./ports/object-host.js";
 import { assertProposable, type ObjectPeers, type ReplicaPort } from "./ports/replica-port.js";
 import { WITHDRAW_VERSIONS_MAX_MS } from "./releases/runner-election.js";
+import { createSplitHooks } from "./splits/split-requests.js";
 import { BaseObjectMachine } from "./state/machine.js";
 
 /** Error reporting, command time limit and message routing for all objects of a host. */

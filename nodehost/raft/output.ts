@@ -3,7 +3,7 @@
  * waiting for the disk: votes and acknowledgements are created from durable state only, and send.ts has held back the
  * messages of a new term until that term was durable.
  */
-import { EMPTY_LIST } from "../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../shared/collections/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
 import { OUTPUT_COMMITTED_BYTES_MAX } from "./constants.js";
 import { hasUpdateToPersist, isDurableResponseDue, sendDurableResponses, takeUpdateToPersist } from "./durability.js";

@@ -7,7 +7,7 @@
  */
 
 import { defined } from "../../shared/assert.js";
-import { pushOrCreate } from "../../shared/lazy-list.js";
+import { pushOrCreate } from "../../shared/collections/lazy-list.js";
 import { buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";

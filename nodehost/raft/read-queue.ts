@@ -3,8 +3,8 @@
  * next heartbeat round, and rounds that wait for confirmation. On any other member, it holds the requests that the
  * member forwarded to the leader.
  */
-import { EMPTY_LIST } from "../../shared/lazy-list.js";
-import { LazyMap } from "../../shared/lazy-map.js";
+import { EMPTY_LIST } from "../../shared/collections/lazy-list.js";
+import { LazyMap } from "../../shared/collections/lazy-map.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 
 export interface ReadRequest {

@@ -4,7 +4,7 @@
  * unique, and a response to round r confirms all rounds ≤ r, because heartbeat r was sent after those rounds had begun
  * (P04). Other members ask the leader for the read index and answer from their own state.
  */
-import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../shared/collections/lazy-list.js";
 import { MessageType, type ReadIndexMessage, type ReadIndexRespMessage } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import { highestValueReachedByQuorum } from "../../shared/types/quorum.js";

@@ -8,7 +8,7 @@
  */
 
 import { defined } from "../../shared/assert.js";
-import { pushOrCreate } from "../../shared/lazy-list.js";
+import { pushOrCreate } from "../../shared/collections/lazy-list.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import {
   type HeartbeatRespMessage,

@@ -4,7 +4,7 @@
  * one.
  */
 
-import { LazyMap } from "../../shared/lazy-map.js";
+import { LazyMap } from "../../shared/collections/lazy-map.js";
 import { buildSingleEntryBlockBody, EntryType } from "../../shared/raft/block.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import { appendLeaderEntry } from "./append.js";

@@ -8,8 +8,8 @@
  * - It need not be stored, because it has its initial value whenever `canPackRaftState` is true.
  * - It need not be stored, because it is a time that `wake` resets.
  */
-import { EMPTY_LIST } from "../../shared/lazy-list.js";
-import type { LazyMap } from "../../shared/lazy-map.js";
+import { EMPTY_LIST } from "../../shared/collections/lazy-list.js";
+import type { LazyMap } from "../../shared/collections/lazy-map.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import { leaseUntilMs } from "./lease.js";
 import { RaftLog } from "./log/index.js";

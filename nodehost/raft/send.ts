@@ -4,7 +4,7 @@
  * test/sim/raft/invariants/). Pre-votes, granted pre-votes, CommitNews and removal notices state nothing about the
  * sender's term and do not wait.
  */
-import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../shared/collections/lazy-list.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import { DEFERRED_MESSAGES_MAX } from "./constants.js";

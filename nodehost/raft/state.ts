@@ -5,8 +5,8 @@
 
 import { assert, defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { EMPTY_LIST } from "../../shared/lazy-list.js";
-import { LazyMap } from "../../shared/lazy-map.js";
+import { EMPTY_LIST } from "../../shared/collections/lazy-list.js";
+import { LazyMap } from "../../shared/collections/lazy-map.js";
 import type { Message, PreVoteMessage, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";

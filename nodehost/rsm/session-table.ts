@@ -27,7 +27,7 @@
 
 import { assert } from "../../shared/assert.js";
 import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";
-import { LazyMap } from "../../shared/lazy-map.js";
+import { LazyMap } from "../../shared/collections/lazy-map.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { EntrySession } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";

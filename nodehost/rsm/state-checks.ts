@@ -6,7 +6,7 @@
  * Invariant: a stored hash describes the state exactly at the index of its mark.
  */
 
-import { LazyMap } from "../../shared/lazy-map.js";
+import { LazyMap } from "../../shared/collections/lazy-map.js";
 import { type Entry, EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 

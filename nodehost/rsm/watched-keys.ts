@@ -3,7 +3,7 @@
  *
  * Invariant: in doubt, a watch runs again. So a method that throws, or returns something else than it should, costs only time.
  */
-import { Observers } from "../../shared/observers.js";
+import { Observers } from "../../shared/collections/observers.js";
 import type { WatchTrigger } from "../../shared/types/watched-value.js";
 import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import type { Result, StateMachine } from "./state-machine.js";

@@ -26,6 +26,8 @@ import {
 } from "../../shared/client/objects/object-options.js";
 import { NEVER_SPLIT_SUCCESSOR_FINDER } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
+import { type Attachment, attachGateway, type WebServer } from "../../shared/client/web/gateway/attach.js";
+import type { AttachOptions } from "../../shared/client/web/gateway/options.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -66,12 +68,10 @@ import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../..
 import { UNLIMITED_WRITE_ADMISSION } from "../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../shared/types/watched-value.js";
-import { type Attachment, attachGateway, type WebServer } from "../../shared/web/gateway/attach.js";
-import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
+import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/admission/heap-budgets.js";
 import { AppInvoker } from "../objects/commands/app-invoker.js";
 import { EffectLimiter } from "../objects/effects/effect-limiter.js";
-import { FIXED_SHARD_MEMORY_BUDGETS } from "../objects/guards/heap-budgets.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import type { ReplicaPort } from "../objects/ports/replica-port.js";
 import { encodeFeatureLevelEntry } from "../objects/state/formats/entry.js";

@@ -2,11 +2,11 @@
  * Connects the browser clients of `TestObjects.attach` to the test's replica, and checks their calls as a host does.
  */
 import { createFollowTransport } from "../../shared/client/objects/data-calls.js";
+import type { GatewayHostTransport } from "../../shared/client/web/gateway/route.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
-import type { GatewayHostTransport } from "../../shared/web/gateway/route.js";
 
 interface Shard {
   time(): number;

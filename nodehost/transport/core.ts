@@ -4,10 +4,11 @@
  * Invariant: after `close` the handler is not called. So every call to the handler either goes through `TransportCore`
  * or checks `closed` first.
  */
+
+import { TlsPeers } from "../../shared/access/tls/index.js";
 import type { Counter, Env } from "../../shared/env/env.js";
 import { createOncePerMinuteLogLimiter } from "../../shared/env/log-rate-limiter.js";
 import { OpError } from "../../shared/errors.js";
-import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
 import { isAddress } from "./address.js";
 import { JoinBuffer } from "./frame.js";

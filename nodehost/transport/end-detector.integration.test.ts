@@ -1,8 +1,8 @@
 /** When the TCP transport reports that a peer's process has ended: directly and behind a proxy, with and without TLS. */
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
+import { openCertificates } from "../../shared/access/tls/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { openCertificates } from "../../shared/tls/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { LinkProxy } from "../../test/kit/transport/link-proxy.js";
 import { greetAs, TcpHarness } from "../../test/kit/transport/tcp-kit.js";

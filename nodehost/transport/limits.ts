@@ -1,7 +1,7 @@
 /** Limits and timeouts of a transport. Values that are shared with other modules come from shared/limits.ts. */
 
-import { backoffMs } from "../../shared/backoff.js";
 import { LIMITS } from "../../shared/limits.js";
+import { backoffMs } from "../../shared/retries/backoff.js";
 
 /** The buffer sizes, connection counts and timeouts of the transport between hosts. */
 export interface TransportLimits {

@@ -4,9 +4,9 @@
  */
 import type { Socket } from "node:net";
 import { createServer, type Server, type TLSSocket } from "node:tls";
+import { hasCertificateExpired, isHostCertificate } from "../../shared/access/tls/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { hasCertificateExpired, isHostCertificate } from "../../shared/tls/index.js";
 import type { TransportCore } from "./core.js";
 import { ONLY_THIS_HOST_USES_TLS_MESSAGE, TLS_HANDSHAKE_RECORD_TYPE, type TransportTls } from "./tls-link.js";
 

@@ -1,12 +1,12 @@
 /**
  * Mutual TLS for the TCP transport: its options, the connecting side, and errors. Both sides verify that the peer has a
- * host certificate signed by the CA (shared/tls/identity.ts); the connecting side also checks the name that it dialed.
+ * host certificate signed by the CA (shared/access/tls/identity.ts); the connecting side also checks the name that it dialed.
  */
 import { connect, isIP, type Socket } from "node:net";
 import { checkServerIdentity, connect as tlsConnect } from "node:tls";
+import { type Certificates, isHostCertificate } from "../../shared/access/tls/index.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostPort } from "../../shared/input/host-port.js";
-import { type Certificates, isHostCertificate } from "../../shared/tls/index.js";
 
 /** The settings for mutual TLS between hosts. */
 export interface TransportTls {

@@ -8,9 +8,9 @@ import { OpError } from "../errors.js";
 import { invalidConfig } from "../input/arguments.js";
 import { isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
 import { BOOLEAN, nested, OptionTable, STRING } from "../input/option-table.js";
-import { type Certificates, type ClientCertificateFiles, limitingUnitOf, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 import type { ApiNetwork, CallsDuplex } from "./port.js";
+import { type Certificates, type ClientCertificateFiles, limitingUnitOf, openCertificates } from "./tls/index.js";
 
 /** TLS for connections to the servers of a deployment. */
 export interface ClientTls extends ClientCertificateFiles {

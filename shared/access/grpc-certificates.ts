@@ -1,6 +1,6 @@
 /** Provides certificates to grpc-js, so that new connections always use the current files. */
 import type { experimental } from "@grpc/grpc-js";
-import type { Certificates, TlsMaterial } from "../tls/index.js";
+import type { Certificates, TlsMaterial } from "./tls/index.js";
 
 type Provider = experimental.CertificateProvider;
 type CaListener = Parameters<Provider["addCaCertificateListener"]>[0];

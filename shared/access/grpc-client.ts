@@ -27,12 +27,12 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { OpError } from "../errors.js";
-import type { Certificates, TlsMaterial } from "../tls/index.js";
 import { GRPC_CHANNEL_OPTIONS } from "../wire/channel.js";
 import { errorToGrpcStatus } from "../wire/grpc-status.js";
 import type { Access } from "./access.js";
 import { keepPingsWorkingWhileClosing, type PingableSession } from "./closing-session.js";
 import type { DeploymentPin } from "./deployment-guard.js";
+import type { Certificates, TlsMaterial } from "./tls/index.js";
 
 const CONNECT_MS = 10_000;
 /** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */

@@ -34,6 +34,8 @@ import {
 import { type Env, silentLogger, type TimerHandle } from "../env/env.js";
 import { createOncePerMinuteLogLimiter } from "../env/log-rate-limiter.js";
 import { OpError } from "../errors.js";
+import { errorToGrpcStatus } from "../wire/grpc-status.js";
+import { GrpcCertificates } from "./grpc-certificates.js";
 import {
   type CallerIdentity,
   type Certificates,
@@ -48,9 +50,7 @@ import {
   roleIncludes,
   type TlsMaterial,
   type WatchedTokenFile,
-} from "../tls/index.js";
-import { errorToGrpcStatus } from "../wire/grpc-status.js";
-import { GrpcCertificates } from "./grpc-certificates.js";
+} from "./tls/index.js";
 import { type ConnectionAuthState, peerCertificateIfValid, TlsConnections } from "./tls-connections.js";
 
 type Methods = Readonly<Record<string, { readonly path: string }>>;

@@ -8,7 +8,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { PeerCertificate, TLSSocket } from "node:tls";
 import type { Env } from "../env/env.js";
-import { hasCertificateExpired, intermediatesOf, isCertificateTrusted, type TlsMaterial } from "../tls/index.js";
+import { hasCertificateExpired, intermediatesOf, isCertificateTrusted, type TlsMaterial } from "./tls/index.js";
 
 /**
  * A connection is closed this long before its certificate expires, so that the client reconnects and presents its

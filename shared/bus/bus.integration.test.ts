@@ -3,12 +3,12 @@
  * it is installed.
  */
 
+import { startEmbeddedBroker } from "../../deploy/cli/broker/embedded-broker.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { type BusSetup, busSuite } from "../../nodehost/testkit/bus/suite.js";
 import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-server.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";
 import { TestCa } from "../../test/kit/certificates.js";
-import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { createRealEnv } from "../env/real-env.js";
 import { createNatsBus } from "./nats-bus.js";
 import { withMessageSigning } from "./signed-bus.js";

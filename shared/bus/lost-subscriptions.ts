@@ -5,8 +5,9 @@
  * Invariants: a subscription counts as lost until the broker has handled a new attempt without refusing it, so a broker
  * that keeps refusing never makes the bus look healthy. Attempts continue for as long as any subscription is lost.
  */
-import { backoffMs } from "../backoff.js";
+
 import type { Env, TimerHandle } from "../env/env.js";
+import { backoffMs } from "../retries/backoff.js";
 
 export interface LostSubscriptionsOptions {
   readonly env: Pick<Env, "timers" | "random" | "logger">;

@@ -3,9 +3,9 @@
  * settings name.
  */
 import { readFileSync, statSync } from "node:fs";
+import { checkKeyIsPrivate } from "../access/tls/key-mode.js";
 import { errorText, OpError } from "../errors.js";
 import { decodeTextFile } from "../input/input-text.js";
-import { checkKeyIsPrivate } from "../tls/key-mode.js";
 import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus } from "./port.js";
 

@@ -8,12 +8,16 @@ import dns, { getServers, setServers } from "node:dns";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, it } from "node:test";
+import {
+  type EmbeddedBroker,
+  type EmbeddedBrokerOptions,
+  startEmbeddedBroker,
+} from "../../deploy/cli/broker/embedded-broker.js";
 import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-server.js";
 import { RawClient } from "../../test/kit/bus/raw-nats-client.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
-import { type EmbeddedBroker, type EmbeddedBrokerOptions, startEmbeddedBroker } from "../broker/embedded-broker.js";
 import type { Logger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { isOpError } from "../errors.js";

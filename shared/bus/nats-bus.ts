@@ -13,10 +13,10 @@
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
-import { backoffMs } from "../backoff.js";
 import { type Env, pause, type TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
+import { backoffMs } from "../retries/backoff.js";
 import { type BrokerConnection, BusCore } from "./bus-core.js";
 import type { Bus } from "./port.js";
 import {

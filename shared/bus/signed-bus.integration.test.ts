@@ -4,8 +4,8 @@ import { after, test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-broker.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
+import type { CertificateFiles } from "../access/tls/index.js";
 import { type Env, type Logger, silentLogger } from "../env/env.js";
-import type { CertificateFiles } from "../tls/index.js";
 import type { Bus, BusMessage, ControlSignatures } from "./port.js";
 import { withMessageSigning } from "./signed-bus.js";
 

@@ -16,11 +16,11 @@
  * Signatures do not distinguish hosts from masters, because the certificates of both have the role `admin` everywhere.
  */
 import { createHash } from "node:crypto";
+import { MessageSigner, type MutualTls, openCertificates } from "../access/tls/index.js";
 import { ByteWriter } from "../codec/bytes.js";
 import { type Env, silentLogger } from "../env/env.js";
 import { createOncePerMinuteLogLimiter } from "../env/log-rate-limiter.js";
 import { errorText, OpError } from "../errors.js";
-import { MessageSigner, type MutualTls, openCertificates } from "../tls/index.js";
 import { appendSignature, type ControlSignature, splitOffSignature } from "../wire/signature-codec.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, ControlSignatures, RequestOptions } from "./port.js";
 

@@ -1,8 +1,8 @@
 /** Subjects contain only valid ids, and patterns match in the same way as in the broker. */
 import assert from "node:assert/strict";
 import { it } from "node:test";
+import { SubscriptionTrie } from "../../deploy/cli/broker/subscription-trie.js";
 import { fc } from "../../test/kit/fast-check.js";
-import { SubscriptionTrie } from "../broker/subscription-trie.js";
 import { isOpError } from "../errors.js";
 import {
   DISCOVER_DEPLOYMENT_SUBJECT,

@@ -1,6 +1,6 @@
 /** Exports for hosts, which forward calls to other hosts. Programs use index.ts. */
 
-export { canRetryOnAnotherHost, isErrorFromReplica } from "../retry.js";
+export { canRetryOnAnotherHost, isErrorFromReplica } from "../retries/retry.js";
 export { fetchHostIdentity } from "./hosts/ask-host.js";
 export { checkUint, createCallTimeLimits, HostCallSender } from "./hosts/call-sender.js";
 export { SilenceError } from "./hosts/call-stream.js";

@@ -5,9 +5,9 @@
  * `stop` nothing is started.
  */
 
-import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
+import { backoffMs } from "../retries/backoff.js";
 import type { ChildExit, ChildHandle, StartChild } from "./child.js";
 
 const RESTART_MIN_MS = 1_000;

@@ -26,10 +26,10 @@
  */
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
+import { EMPTY_LIST } from "../collections/lazy-list.js";
 import type { OpError } from "../errors.js";
 import { invalidArgument } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
-import { EMPTY_LIST } from "../lazy-list.js";
 import {
   epochMsOfDate,
   findEncodingLoss,

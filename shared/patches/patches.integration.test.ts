@@ -98,7 +98,7 @@ test("the first effect warns if its errors can pass the wrapper", async () => {
 
 test("the watchdog warns if the inspector cannot reach its host", async () => {
   const expected = ["The watchdog's use of the inspector"];
-  const watch = `import(${urlOf("nodehost/objects/guards/watchdog")}).then(({ Watchdog }) => {
+  const watch = `import(${urlOf("nodehost/objects/crashes/watchdog")}).then(({ Watchdog }) => {
     const watchdog = new Watchdog(${HANG_MS}, 1);
     watchdog.begin("room.say");
     watchdog.close();

@@ -4,7 +4,7 @@
  * cannot exceed the size of the registry, and no final state is lost.
  */
 
-import { PullIterator } from "../pull-iterator.js";
+import { PullIterator } from "../collections/pull-iterator.js";
 import type { HostId, ShardId } from "../types/ids.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../types/registry.js";
 

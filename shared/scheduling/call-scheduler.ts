@@ -12,7 +12,7 @@
  */
 
 import type { Env } from "../env/env.js";
-import { ADMITS_ALL } from "../overload-thresholds.js";
+import { ADMITS_ALL } from "../retries/overload-thresholds.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 import { OverloadMeter } from "./overload-meter.js";
 

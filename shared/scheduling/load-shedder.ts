@@ -14,7 +14,7 @@
  * just around its deadline, and many would be applied although their callers had given up.
  */
 import { OpError } from "../errors.js";
-import { OVERLOAD_THRESHOLDS } from "../overload-thresholds.js";
+import { OVERLOAD_THRESHOLDS } from "../retries/overload-thresholds.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 import type { OverloadMeter } from "./overload-meter.js";
 

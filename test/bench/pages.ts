@@ -14,7 +14,7 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { WebSocket } from "ws";
 import { collection, defineObject } from "../../nodehost/objects.js";
-import { connect } from "../../shared/web/browser/index.js";
+import { connect } from "../../shared/client/web/browser/index.js";
 import { removeUnlessCrashed } from "./crashes.js";
 
 const ROUND_SECONDS = 5;

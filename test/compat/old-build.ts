@@ -30,7 +30,7 @@ export interface OldBuild {
   client(): Promise<typeof import("../../shared/client/index.js")>;
   objects(): Promise<typeof import("../../nodehost/objects.js")>;
   server(): Promise<typeof import("../../deploy/server/index.js")>;
-  browser(): Promise<typeof import("../../shared/web/browser/index.js")>;
+  browser(): Promise<typeof import("../../shared/client/web/browser/index.js")>;
 }
 
 export async function oldBuild(release = PREVIOUS): Promise<OldBuild> {

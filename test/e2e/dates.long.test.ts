@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import * as server from "../../deploy/server/index.js";
 import type { ObjectClient } from "../../nodehost/objects.js";
-import * as browser from "../../shared/web/browser/index.js";
+import * as browser from "../../shared/client/web/browser/index.js";
 import { Calendar, TIMES } from "../kit/calendar.js";
 import { all } from "../kit/data-model.js";
 import { socketsOf, userOf, webServer } from "../kit/pages.js";

@@ -1,7 +1,7 @@
 /** The pages of react.long.test.ts. They run on the server and in the browser, and throw if they show wrong data. */
 import { createElement as h, StrictMode, useEffect, useState } from "react";
-import { connect } from "../../shared/web/browser/index.js";
-import { useConnection, useFollow, useWatch } from "../../shared/web/react/index.js";
+import { connect } from "../../shared/client/web/browser/index.js";
+import { useConnection, useFollow, useWatch } from "../../shared/client/web/react/index.js";
 import type { Note, Room, Team } from "./react-room.js";
 
 const drumline = connect(async () => `/objects?token=${await (await fetch("/token")).text()}`, { timeoutMs: 240_000 });

@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { CertificateFiles } from "../../shared/tls/index.js";
+import type { CertificateFiles } from "../../shared/access/tls/index.js";
 
 export interface IssueOptions {
   /** In the syntax of `openssl req -subj`. */

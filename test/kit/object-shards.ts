@@ -5,10 +5,10 @@
 
 import assert from "node:assert/strict";
 import type { CallOptions } from "../../nodehost/api/options/call-options.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/admission/heap-budgets.js";
 import { AppInvoker } from "../../nodehost/objects/commands/app-invoker.js";
+import type { CrashMarker } from "../../nodehost/objects/crashes/crash-marker.js";
 import { EffectLimiter } from "../../nodehost/objects/effects/effect-limiter.js";
-import type { CrashMarker } from "../../nodehost/objects/guards/crash-marker.js";
-import { FIXED_SHARD_MEMORY_BUDGETS, type HeapBudgets } from "../../nodehost/objects/guards/heap-budgets.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { assertProposable, type ReplicaPort } from "../../nodehost/objects/ports/replica-port.js";
 import { type BaseObjectMachine, ObjectMachine } from "../../nodehost/objects/state/machine.js";

@@ -4,9 +4,18 @@ import { createServer, type IncomingMessage, type Server } from "node:http";
 import type { AddressInfo, Server as NetServer } from "node:net";
 import type { TestContext } from "node:test";
 import { type ClientOptions, WebSocket } from "ws";
+import {
+  type BrowserClient,
+  type BrowserOptions,
+  connect,
+  type SocketClass,
+} from "../../shared/client/web/browser/index.js";
+import {
+  BROWSER_CALL_TIMEOUT_MAX_MS,
+  type Reply,
+  WEBSOCKET_SUBPROTOCOL,
+} from "../../shared/client/web/browser/protocol.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
-import { type BrowserClient, type BrowserOptions, connect, type SocketClass } from "../../shared/web/browser/index.js";
-import { BROWSER_CALL_TIMEOUT_MAX_MS, type Reply, WEBSOCKET_SUBPROTOCOL } from "../../shared/web/browser/protocol.js";
 import { eventually } from "./wait.js";
 
 export function userOf({ headers }: IncomingMessage): string | undefined {

@@ -2,7 +2,7 @@
  * `ObjectShards` whose shard 1 has all slots and can be split, step by step. The key "elsewhere"
  * always belongs to shard 99.
  */
-import { deriveChildSnapshot } from "../../nodehost/objects/admin/split.js";
+import { deriveChildSnapshot } from "../../nodehost/objects/splits/split.js";
 import { defined } from "../../shared/assert.js";
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";

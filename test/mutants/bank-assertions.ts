@@ -93,7 +93,7 @@ export const ASSERTIONS: readonly Mutant[] = [
     replace: 'rule.frozen !== "own"',
     invariant: "a message arrives after the children of a split have got their state",
     assertion: "a frozen shard accepts no messages from other shards",
-    tests: ["nodehost/objects/calls/split-calls.test.ts"],
+    tests: ["nodehost/objects/splits/split-calls.test.ts"],
   },
   {
     id: "shard-id-given-twice",

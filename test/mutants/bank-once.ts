@@ -222,7 +222,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (stored?.revision !== object.revision) continue;",
     replace: "if (stored === undefined) continue;",
     invariant: "an index keeps the value that the fill read before a command changed the object",
-    tests: ["nodehost/objects/maintenance/indexes.integration.test.ts"],
+    tests: ["nodehost/objects/background-jobs/indexes.integration.test.ts"],
   },
   {
     id: "object-change-during-write-lost",

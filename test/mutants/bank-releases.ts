@@ -16,14 +16,14 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "newer-work-runs",
-    file: "nodehost/objects/guards/gate.ts",
+    file: "nodehost/objects/admission/gate.ts",
     find: "if (version <= definition.version)",
     replace: "if (version <= definition.version + 9)",
     invariant: "old code runs work of a newer version",
   },
   {
     id: "newer-work-waits-for-ever",
-    file: "nodehost/objects/guards/gate.ts",
+    file: "nodehost/objects/admission/gate.ts",
     find: "if (!isAwaitingTypeVersion(task) ||",
     replace: "if (isAwaitingTypeVersion(task) || task.id > 0 ||",
     invariant: "work does not run when its version is back",
@@ -44,7 +44,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "scan-corrects-nothing",
-    file: "nodehost/objects/maintenance/index-comparer.ts",
+    file: "nodehost/objects/background-jobs/index-comparer.ts",
     find: "return values.every(isEqual) ? undefined : values;",
     replace: 'return values.every(isEqual) || !old.includes("") ? undefined : values;',
     invariant: "an index keeps the values of the code before a release",
@@ -76,7 +76,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "changed-migration-is-missed",
-    file: "nodehost/objects/maintenance/feed-comparer.ts",
+    file: "nodehost/objects/background-jobs/feed-comparer.ts",
     find: "else if (current.output !== known.output)",
     replace: "else if (current.output < 0)",
     invariant: "a mirror keeps what an earlier migrate has returned",
@@ -85,7 +85,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "refused-object-expires",
-    file: "nodehost/objects/guards/gate.ts",
+    file: "nodehost/objects/admission/gate.ts",
     find: '"waits",   "runs"]),\n  effect:',
     replace: '"runs", "runs"]),\n  effect:',
     invariant: "an expiry deletes work that waits for its version",

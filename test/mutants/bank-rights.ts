@@ -5,7 +5,10 @@ const ON_HOSTS = {
   unseen: "no simulated type has rights in its state",
   tests: ["nodehost/objects/calls/authorizer.test.ts"],
 };
-const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/web/gateway/rights.integration.test.ts"] };
+const WITH_PAGES = {
+  unseen: "no simulation has pages",
+  tests: ["shared/client/web/gateway/rights.integration.test.ts"],
+};
 
 export const RIGHTS: readonly Mutant[] = [
   {
@@ -34,7 +37,7 @@ export const RIGHTS: readonly Mutant[] = [
   },
   {
     id: "removed-reader-stays-in-feed",
-    file: "shared/web/gateway/feeds.ts",
+    file: "shared/client/web/gateway/feeds.ts",
     find: "new Set(refused)",
     replace: "new Set()",
     invariant: "a removed member gets the rows of a shared stream",

@@ -1,7 +1,7 @@
 /** Planted bugs of splits, at least one for each thing that must carry over (docs/internals/splitting.md). */
 import type { Mutant } from "./mutant.js";
 
-const CHILD = "nodehost/objects/admin/split.ts";
+const CHILD = "nodehost/objects/splits/split.ts";
 const CHILD_HEAD = "{ ...parent, ...counts, index,";
 
 const BUGS: readonly Mutant[] = [
@@ -28,7 +28,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-lacks-message-numbers",
-    tests: ["nodehost/objects/admin/split.integration.test.ts"],
+    tests: ["nodehost/objects/splits/split.integration.test.ts"],
     file: CHILD,
     find: CHILD_HEAD,
     replace: `${CHILD_HEAD} received: new Map(),`,
@@ -72,7 +72,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-reuses-incarnations",
-    file: "nodehost/objects/admin/child-rows.ts",
+    file: "nodehost/objects/splits/child-rows.ts",
     find: 'case "counters":\n        return true;',
     replace: 'case "counters":\n        return prefix !== "counters";',
     invariant: "the number of an incarnation or of a collection is used twice",
@@ -86,7 +86,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-lacks-due-times",
-    file: "nodehost/objects/admin/child-rows.ts",
+    file: "nodehost/objects/splits/child-rows.ts",
     find: 'if (prefix === "due") readSortableNumber(r);',
     replace: 'if (prefix === "due") return false;',
     invariant: "a timer from before a split never runs",

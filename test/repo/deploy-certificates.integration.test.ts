@@ -11,6 +11,7 @@ import { before, test } from "node:test";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
+import { callerForCertificate, openCertificates } from "../../shared/access/tls/index.js";
 import { createNatsBus, type NatsBusOptions } from "../../shared/bus/nats-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
 import {
@@ -27,7 +28,6 @@ import { loadConfig } from "../../shared/config/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
-import { callerForCertificate, openCertificates } from "../../shared/tls/index.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";

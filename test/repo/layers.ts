@@ -27,18 +27,18 @@ const PURE = [
   "shared/codec/",
   "shared/input/",
   "shared/text/",
-  "shared/backoff.ts",
+  "shared/retries/backoff.ts",
   "shared/clock-votes.ts",
-  "shared/observers.ts",
+  "shared/collections/observers.ts",
   "shared/pick.ts",
-  "shared/sorted-keys.ts",
+  "shared/collections/sorted-keys.ts",
   "shared/raft/",
   "shared/errors.ts",
   "shared/kinds.ts",
   "shared/limits.ts",
   "shared/assert.ts",
-  "shared/lazy-list.ts",
-  "shared/lazy-map.ts",
+  "shared/collections/lazy-list.ts",
+  "shared/collections/lazy-map.ts",
   "shared/scheduling/sliced.ts",
   "shared/version.ts",
   "shared/config/timing.ts",
@@ -83,8 +83,8 @@ const OBJECT_STATE = "nodehost/objects/state/";
 /** The folders of the object runtime, from the top. Each may import only those after it. */
 const OBJECT_FOLDERS = within(
   "nodehost/objects",
-  ...["metrics", "calls", "admin", "feed", "transfers", "effects", "maintenance", "commands", "tasks", "releases"],
-  ...["guards", "runtime", "ports", "drafts"],
+  ...["metrics", "calls", "admin", "splits", "release-check", "feed", "transfers", "effects", "background-jobs"],
+  ...["commands", "tasks", "releases", "crashes", "admission", "method-runs", "ports", "drafts"],
 );
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
 /** The planner's folders, from the top. Each may import only those after it. */
@@ -117,14 +117,14 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: "shared/scheduling/",
-    may: [...PURE, ...PORTS, "shared/env/log-rate-limiter.ts", "shared/overload-thresholds.ts"],
+    may: [...PURE, ...PORTS, "shared/env/log-rate-limiter.ts", "shared/retries/overload-thresholds.ts"],
     packages: ["node:async_hooks"],
   },
-  { folder: "shared/broker/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: NODE },
+  { folder: "deploy/cli/broker/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: NODE },
   { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
   {
     folder: "shared/bus/",
-    may: [...PURE, ...PORTS, "shared/env/real-env.ts", "shared/tls/key-mode.ts"],
+    may: [...PURE, ...PORTS, "shared/env/real-env.ts", "shared/access/tls/key-mode.ts"],
     packages: [...NODE, "nats"],
   },
   {
@@ -133,13 +133,13 @@ export const LAYERS: readonly Layer[] = [
       ...PURE,
       ...PORTS,
       "shared/env/log-rate-limiter.ts",
-      "shared/tls/",
+      "shared/access/tls/",
       "shared/wire/signature-codec.ts",
       "shared/bus/",
     ],
     packages: NODE,
   },
-  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limiter.ts"], packages: NODE },
+  { folder: "shared/access/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limiter.ts"], packages: NODE },
   {
     folder: "shared/access/",
     may: [
@@ -153,11 +153,11 @@ export const LAYERS: readonly Layer[] = [
       "shared/wire/grpc.ts",
       "shared/wire/calls.ts",
       "shared/patches/empty-context.ts",
-      "shared/tls/",
+      "shared/access/tls/",
     ],
     packages: [...NODE, ...GRPC],
   },
-  { folder: "shared/registry/", may: [...PURE, "shared/pull-iterator.ts"], packages: [] },
+  { folder: "shared/registry/", may: [...PURE, "shared/collections/pull-iterator.ts"], packages: [] },
   { folder: "shared/wire/", may: PURE, packages: [...PROTOBUF, ...GRPC] },
   {
     folder: "nodehost/lmdb/",
@@ -173,30 +173,39 @@ export const LAYERS: readonly Layer[] = [
     packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto", "node:events", "node:zlib"],
   },
   // The object client attaches the gateway, which reaches hosts only through the interfaces in its route.ts.
-  { folder: "shared/web/gateway/", may: ["shared/"], mayNot: ["shared/client/"], packages: [...NODE, "ws"] },
+  {
+    folder: "shared/client/web/gateway/",
+    may: ["shared/"],
+    mayNot: [
+      ...within("shared/client", "hosts", "shards", "masters", "objects"),
+      "shared/client/index.ts",
+      "shared/client/port.ts",
+    ],
+    packages: [...NODE, "ws"],
+  },
   {
     // Runs in browsers. Of the files of objects only refusal.ts and cursor.ts are loaded; the others give types.
-    folder: "shared/web/browser/",
+    folder: "shared/client/web/browser/",
     may: [
       "shared/input/arguments.ts",
       "shared/input/option-table.ts",
       "shared/errors.ts",
       "shared/kinds.ts",
-      "shared/backoff.ts",
-      "shared/overload-period.ts",
-      "shared/overload-thresholds.ts",
+      "shared/retries/backoff.ts",
+      "shared/retries/overload-period.ts",
+      "shared/retries/overload-thresholds.ts",
       ...["refusal", "cursor", "definition", "follow", "follow-positions"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: [],
   },
   {
     // Runs in browsers, too.
-    folder: "shared/web/react/",
+    folder: "shared/client/web/react/",
     may: [
-      "shared/web/browser/",
+      "shared/client/web/browser/",
       "shared/input/arguments.ts",
       "shared/input/option-table.ts",
-      "shared/backoff.ts",
+      "shared/retries/backoff.ts",
       "shared/errors.ts",
       ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],
@@ -220,7 +229,7 @@ export const LAYERS: readonly Layer[] = [
       ...PURE,
       ...PORTS,
       "shared/env/log-rate-limiter.ts",
-      "shared/overload-thresholds.ts",
+      "shared/retries/overload-thresholds.ts",
       ...ENGINE_PORTS,
       SLICER,
       ...CALL_QUEUES,
@@ -306,7 +315,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     // Runs and prepares one machine of several.
-    folder: "deploy/cli/cluster/",
+    folder: "deploy/cli/serve/cluster/",
     may: [
       "shared/",
       ...NODEHOST_EXPORTS,
@@ -322,7 +331,14 @@ export const LAYERS: readonly Layer[] = [
   {
     // Runs the servers.
     folder: "deploy/cli/process/",
-    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", ...within("deploy/cli", "common", "flags")],
+    may: [
+      "shared/",
+      ...NODEHOST_EXPORTS,
+      "master/",
+      "deploy/server/",
+      "deploy/cli/broker/",
+      ...within("deploy/cli", "common", "flags"),
+    ],
     packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild", "pino"],
   },
   {
@@ -344,7 +360,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(nodehost\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
-  ws: /^shared\/web\/gateway\/(browser-connection|connection-authenticator)\.ts$/,
+  ws: /^shared\/client\/web\/gateway\/(browser-connection|connection-authenticator)\.ts$/,
   pino: /^deploy\/cli\/process\/pino-logger\.ts$/,
   "prom-client": /^(deploy\/server\/process-metrics|nodehost\/host\/app)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

@@ -14,8 +14,8 @@ import { collection, defineObject, type EffectContext } from "../../nodehost/obj
 import { SimBroker, SimDisk, SimNetwork } from "../../nodehost/testing.js";
 import { TestObjects } from "../../nodehost/testkit/test-objects.js";
 import { HostClient, MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { connect } from "../../shared/client/web/browser/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { connect } from "../../shared/web/browser/index.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ENTRY_POINTS, findOptionParameters, type OptionParameter } from "./option-parameters.js";

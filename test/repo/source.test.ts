@@ -164,7 +164,8 @@ const REAL_TIME = new Map([
 
 test("only the Env uses time, timers and randomness", () => {
   const banned = /\bDate\.now\b|\bnew Date\b|\bperformance\.now\b|\bset(Timeout|Interval)\b|\bMath\.random\b/;
-  const free = (path: string) => REAL_TIME.has(path) || /^(deploy\/cli|shared\/web\/(browser|react))\//.test(path);
+  const free = (path: string) =>
+    REAL_TIME.has(path) || /^(deploy\/cli|shared\/client\/web\/(browser|react))\//.test(path);
   none(
     product.filter((path) => !free(path)).flatMap((path) => findLines(path, codeOnly(read(path)), banned, "use Env")),
   );
@@ -177,7 +178,7 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts). Test kits
   // supply a clock. The check of the data keeps its interval across restarts. The marks of the change feed are times of day.
   const may =
-    /^(shared\/(env|tls|client\/masters)\/|shared\/client\/(objects\/keyspace-client|shards\/shard-registry)\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|periodic-data-check)\.ts$|nodehost\/testkit\/)/;
+    /^(shared\/(env|access\/tls|client\/masters)\/|shared\/client\/(objects\/keyspace-client|shards\/shard-registry)\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|periodic-data-check)\.ts$|nodehost\/testkit\/)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 
@@ -226,12 +227,12 @@ test("no source silences the compiler or uses EventEmitter", () => {
 });
 
 test("only the gate, the state machine and the code of splits ask whether a shard is frozen or retired", () => {
-  const mayAsk = /\/(state\/|guards\/gate\.ts|(admin|calls)\/split[\w-]*\.ts)/;
+  const mayAsk = /\/(state\/|admission\/gate\.ts|splits\/split[\w-]*\.ts)/;
   const question = /\.isFrozen\b|(?<!\.)\b(isRetiredBySplit|shardLifecycleStateOf)\(|\bSplitPhase\b/;
   none(
     product
       .filter((path) => path.startsWith("nodehost/objects/") && !mayAsk.test(path))
-      .flatMap((path) => findLines(path, codeOnly(read(path)), question, "ask guards/gate.ts")),
+      .flatMap((path) => findLines(path, codeOnly(read(path)), question, "ask admission/gate.ts")),
   );
 });
 

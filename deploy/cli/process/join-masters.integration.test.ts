@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
-import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
 import { createNatsBus, natsUrlWithoutCredentials } from "../../../shared/bus/index.js";
 import { DISCOVER_DEPLOYMENT_SUBJECT } from "../../../shared/bus/subjects.js";
 import { loadConfig } from "../../../shared/config/index.js";
@@ -11,6 +10,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { decodeDiscoverRequest, encodeDiscoverReply, MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { joinDeployment } from "./join-masters.js";
 
 /** A master that answers with `answer.status`, or fails while there is none. Resolves to its Raft port. */

@@ -1,10 +1,10 @@
 /** `drumline broker`: runs the embedded broker, for development. Production uses nats-server. */
 
 import { checkLoopbackOnly } from "../../../shared/access/exposure.js";
-import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
 import { booleanSetting } from "../../../shared/config/values.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { describeMismatch, invalidArgument, invalidConfig } from "../../../shared/input/arguments.js";
+import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import type { Output } from "../common/output.js";
 import type { Flags } from "../flags/flag.js";
 import type { BROKER } from "../flags/local.js";

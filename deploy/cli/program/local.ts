@@ -32,7 +32,7 @@ export const certificates = command("certificates <dir> [machines...]", {
     },
   },
   run: async ({ output }, dir, machines, flags) =>
-    (await import("../local/certificates.js")).runCertificates(output, dir, machines, flags),
+    (await import("../setup/certificates.js")).runCertificates(output, dir, machines, flags),
 });
 
 export const cluster = group("cluster", "set up and check a deployment that runs `serve` on several machines", [
@@ -42,7 +42,7 @@ export const cluster = group("cluster", "set up and check a deployment that runs
     help: "check that the cluster can survive the loss of any one machine; if not, show why and exit with 1",
     flags: { wait: toggle("wait until the check passes, and show the progress") },
     async run({ output, admin, configPath }, { wait }, status) {
-      const { showCluster } = await import("../cluster/status.js");
+      const { showCluster } = await import("../serve/cluster/status.js");
       const isOfFile = status.optsWithGlobals()["master"] === undefined;
       return await showCluster(output, { admin, listed: isOfFile ? readMasterRaftAddresses(configPath) : [], wait });
     },
@@ -55,7 +55,7 @@ function foundOrGrow(kind: "found" | "grow", help: string) {
     flags: FOUND_OR_GROW,
     rules: SETUP,
     async run({ output, configPath }, flags) {
-      const { foundOrGrowCluster } = await import("../cluster/found-and-grow.js");
+      const { foundOrGrowCluster } = await import("../serve/cluster/found-and-grow.js");
       const isAttended = process.stdin.isTTY && process.stderr.isTTY && !output.json;
       await foundOrGrowCluster(output, kind, flags, { configPath, confirm: isAttended ? confirm : undefined });
     },
@@ -112,7 +112,7 @@ export const init = command("init", {
   help: "create a deployment: write its id and its masters to drumline.yaml",
   flags: INIT,
   rules: { master: UNUSED, timeout: UNUSED },
-  run: async ({ output, configPath }, flags) => (await import("../local/init.js")).runInit(output, flags, configPath),
+  run: async ({ output, configPath }, flags) => (await import("../setup/init.js")).runInit(output, flags, configPath),
 });
 
 export const master = command("master", {
@@ -139,6 +139,6 @@ export const config = group("config", "show the configuration", [
     settings: "nodehost",
     rules: PROCESS,
     run: async ({ output, configPath }, kind, flags) =>
-      (await import("../local/config-print.js")).runConfigPrint(output, kind ?? "nodehost", flags, configPath),
+      (await import("../setup/config-print.js")).runConfigPrint(output, kind ?? "nodehost", flags, configPath),
   }),
 ]);

@@ -21,7 +21,7 @@ export async function runServe(
   };
   const serving = { output, module, ...keyspace, config };
   if (config.values.masters !== undefined) {
-    const { runCluster } = await import("../cluster/run-cluster.js");
+    const { runCluster } = await import("./cluster/run-cluster.js");
     return await runCluster(serving);
   }
   const { runSingle } = await import("./run-single.js");

@@ -1,5 +1,5 @@
 /** Begins the splits that keyspaces need to reach their wanted number of shards. A keyspace has one split at a time. */
-import { backoffMs } from "../../../shared/backoff.js";
+import { backoffMs } from "../../../shared/retries/backoff.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOfApp } from "../../../shared/types/storage.js";

@@ -5,7 +5,7 @@
  * (simulator invariant M5).
  */
 
-import { backoffMs } from "../../../shared/backoff.js";
+import { backoffMs } from "../../../shared/retries/backoff.js";
 import type { HostAction, HostRequest } from "../../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";

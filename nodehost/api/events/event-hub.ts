@@ -5,11 +5,12 @@
  * Invariants: no queue exceeds its capacity, and dropped events are counted; events keep their order; an error in a
  * listener or filter never reaches the engine.
  */
+
+import { PullIterator } from "../../../shared/collections/pull-iterator.js";
 import type { Logger, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { FUNCTION, NUMBER, narrowing, OptionTable, SIGNAL, STRINGS } from "../../../shared/input/option-table.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { PullIterator } from "../../../shared/pull-iterator.js";
 import { isSafeUint, type ShardId } from "../../../shared/types/ids.js";
 import type {
   ConnectionEvent,

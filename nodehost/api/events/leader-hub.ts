@@ -3,7 +3,7 @@
  * only the latest unread update of each shard is kept.
  */
 
-import { PullIterator } from "../../../shared/pull-iterator.js";
+import { PullIterator } from "../../../shared/collections/pull-iterator.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { LeaderUpdate } from "../../engine/index.js";
 

@@ -3,6 +3,7 @@
  * values.
  */
 
+import type { MutualTls } from "../../../shared/access/tls/index.js";
 import { findUnexpandedNewPath } from "../../../shared/config/unexpanded.js";
 import { OpError } from "../../../shared/errors.js";
 import { describeMismatch, formatForMessage, invalidConfig } from "../../../shared/input/arguments.js";
@@ -21,7 +22,6 @@ import { findNatsLoginConflicts } from "../../../shared/input/nats-login.js";
 import { ANY, BOOLEAN, FUNCTION, listOf, NAME, OptionTable, rule, STRING } from "../../../shared/input/option-table.js";
 import { parseReservation, RESERVATION_FORMAT_HINT } from "../../../shared/input/reservation.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { MutualTls } from "../../../shared/tls/index.js";
 import { isHostId } from "../../datadir/host-dir.js";
 import type { HostListeners } from "../events/event-hub.js";
 import type { HostLimits, MasterLink, NodeHostOptions, PortFactories } from "./options.js";

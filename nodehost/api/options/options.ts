@@ -1,6 +1,7 @@
 /** Options of NodeHost.open and of its calls. check-options.ts validates them. */
 
 import type { ApiNetwork } from "../../../shared/access/port.js";
+import type { MutualTls } from "../../../shared/access/tls/index.js";
 import type { NatsAccess } from "../../../shared/bus/nats-access.js";
 import type { Bus, ControlSignatures } from "../../../shared/bus/port.js";
 import type { Env, Logger, Metrics } from "../../../shared/env/env.js";
@@ -9,7 +10,6 @@ import type { Files } from "../../../shared/files/port.js";
 import { describeMismatch, formatForMessage, invalidArgument, invalidConfig } from "../../../shared/input/arguments.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { MutualTls } from "../../../shared/tls/index.js";
 import { type HostId, isSafeUint, type ReplicaId, type Target } from "../../../shared/types/ids.js";
 import { type DirectoryLock, isHostId } from "../../datadir/host-dir.js";
 import type { LogDb } from "../../logdb/port.js";

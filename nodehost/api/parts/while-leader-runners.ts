@@ -12,10 +12,10 @@
  */
 
 import { defined } from "../../../shared/assert.js";
-import { backoffMs } from "../../../shared/backoff.js";
 import { type Counter, type Env, type Gauge, pause, type TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { CALL_OPTIONS } from "../../../shared/input/option-table.js";
+import { backoffMs } from "../../../shared/retries/backoff.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import type { Term } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";

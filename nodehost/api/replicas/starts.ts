@@ -3,10 +3,10 @@
  * its state machine was lost together with its worker thread, or its state machine found the disk full.
  */
 
-import { backoffMs } from "../../../shared/backoff.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { formatForMessage } from "../../../shared/input/arguments.js";
+import { backoffMs } from "../../../shared/retries/backoff.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import type { Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import {

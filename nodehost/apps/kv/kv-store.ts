@@ -9,7 +9,7 @@
  * Invariant: a view returns exactly the pairs that existed when it was opened, each once.
  */
 import { assert } from "../../../shared/assert.js";
-import { SortedKeys } from "../../../shared/sorted-keys.js";
+import { SortedKeys } from "../../../shared/collections/sorted-keys.js";
 import { heapPageGapBytesPerValue, type MemoryUse } from "../../../shared/types/heap.js";
 import { extendKeyValueHash, type KeyValueHash, StateHash, startKeyValueHash } from "./kv-hash.js";
 

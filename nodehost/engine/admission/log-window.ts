@@ -21,7 +21,7 @@
  * - An empty log accepts any command, so no command is too large.
  * - A log that makes no progress still accepts a command now and then, because its entries may have been lost.
  */
-import { OVERLOAD_THRESHOLDS } from "../../../shared/overload-thresholds.js";
+import { OVERLOAD_THRESHOLDS } from "../../../shared/retries/overload-thresholds.js";
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { FlushCost } from "./flush-cost.js";

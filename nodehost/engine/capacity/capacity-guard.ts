@@ -6,9 +6,9 @@
  * Invariant: the result affects only what is proposed. Replicas with different disks and heaps apply the same entries.
  */
 import { assert, defined } from "../../../shared/assert.js";
+import { pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import type { Counter, Gauge } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { pushOrCreate } from "../../../shared/lazy-list.js";
 import { EntryType } from "../../../shared/raft/block.js";
 import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
 import {

@@ -4,9 +4,10 @@
  * is full, the replicas above their fair share accept no proposals. Before that, all entries go that replicas retain
  * only for other members (snapshots/log-retention.ts).
  */
+
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Index, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";

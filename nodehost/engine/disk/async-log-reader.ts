@@ -4,8 +4,8 @@
  * `KEPT_READS` reads are kept for this second call.
  */
 
+import { LazyMap } from "../../../shared/collections/lazy-map.js";
 import { isOpError } from "../../../shared/errors.js";
-import { LazyMap } from "../../../shared/lazy-map.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";

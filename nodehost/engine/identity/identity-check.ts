@@ -9,10 +9,10 @@
  * that has taken over a member's address, and has a shard with the same ids.
  */
 
-import { backoffMs } from "../../../shared/backoff.js";
 import { createOncePerMinuteLogLimiter } from "../../../shared/env/log-rate-limiter.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import { HostMessageType, type IdentityRespMessage, type WireMessage } from "../../../shared/raft/message.js";
+import { backoffMs } from "../../../shared/retries/backoff.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import { isQuorum, toleratedLosses } from "../../../shared/types/quorum.js";

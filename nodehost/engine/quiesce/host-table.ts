@@ -3,7 +3,7 @@
  * host. Invariant: a host is remembered only as long as a member's target refers to it, so that unknown hosts cannot
  * fill the memory.
  */
-import { EMPTY_LIST } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../../shared/collections/lazy-list.js";
 import { QUIESCENT_DIGEST_GROUP_COUNT } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";

@@ -9,7 +9,7 @@
  * - A quiesced follower is in the rows kept for its leader's host, or is being woken.
  * - Rows change only in `track`, which runs after every turn (turn.ts) and every heartbeat.
  */
-import { copyAndAppend, EMPTY_LIST } from "../../../shared/lazy-list.js";
+import { copyAndAppend, EMPTY_LIST } from "../../../shared/collections/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type HostPulse, QUIESCENT_DIGEST_GROUP_COUNT, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";

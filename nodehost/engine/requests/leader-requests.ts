@@ -3,9 +3,10 @@
  * and the core reports their results. They are queued until the replica's next `step`, so that they follow all earlier
  * requests. The caller must enforce their deadlines.
  */
+
+import { LazyMap } from "../../../shared/collections/lazy-map.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { LazyMap } from "../../../shared/lazy-map.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { PromotionPolicy, PromotionRefusal, PromotionResult, RaftCore, RaftOutput } from "../../raft/types.js";
 import { notLeaderError, PendingLeadershipTransfer } from "./leader-transfer.js";

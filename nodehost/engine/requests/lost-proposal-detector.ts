@@ -2,7 +2,7 @@
  * Remembers in which term each proposal was passed to the Raft core, to find lost proposals as soon as there is a new
  * leader. Their clients can then retry immediately instead of waiting for the timeout.
  */
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import type { Term } from "../../../shared/types/ids.js";
 
 interface Handed {

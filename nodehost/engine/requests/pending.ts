@@ -4,9 +4,9 @@
  * ReadIndex request. Requests have no timers of their own; the host's tick checks their deadlines.
  */
 
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
+import { LazyMap } from "../../../shared/collections/lazy-map.js";
 import { OpError } from "../../../shared/errors.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
-import { LazyMap } from "../../../shared/lazy-map.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 import { type EntryRejection, shardSealedError } from "../../rsm/index.js";
 import type { Result } from "../../rsm/state-machine.js";

@@ -6,8 +6,8 @@
  * count).
  */
 
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import type { OpError } from "../../../shared/errors.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type BlockBody, type BlockBuilder, EntryType } from "../../../shared/raft/block.js";
 import { compressBlockBody } from "../../../shared/raft/compressed-block.js";

@@ -9,8 +9,8 @@ import {
   type TaskSelection,
 } from "../../../shared/objects/operations.js";
 import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
+import { failureOfGivenUpEffect, parseStoredTaskError } from "../method-runs/failure-recorder.js";
 import type { ReplicaPort } from "../ports/replica-port.js";
-import { failureOfGivenUpEffect, parseStoredTaskError } from "../runtime/failure-recorder.js";
 import {
   ALARM_TASK_NAME,
   effectNameOfTask,

@@ -16,16 +16,17 @@ import {
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
+import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../admission/gate.js";
+import type { FeedComparer } from "../background-jobs/feed-comparer.js";
+import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../background-jobs/shard-clock.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
 import type { MadeUpStore } from "../commands/made-up-store.js";
 import { handleInheritedAttempts } from "../effects/inherited-attempts.js";
 import { readChangeFeedPage, setChangeLogSize } from "../feed/feed.js";
-import { type ActivityKind, canRunInShardState, checkCanStillRunInShardState } from "../guards/gate.js";
-import type { FeedComparer } from "../maintenance/feed-comparer.js";
-import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS, shardClockAheadOfHostMs } from "../maintenance/shard-clock.js";
+import { parseStoredTaskError } from "../method-runs/failure-recorder.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { withoutIndexVersions } from "../releases/declarations.js";
-import { parseStoredTaskError } from "../runtime/failure-recorder.js";
+import { freezeForSplit, retireSplitParent, unfreezeShard } from "../splits/split-requests.js";
 import { encodeBackupHoldEntry } from "../state/formats/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/formats/holds.js";
 import { exportedDeletionsOf, exportedStateOf } from "../state/formats/shapes.js";
@@ -49,7 +50,6 @@ import { exportedRevisionOf } from "../transfers/revision.js";
 import { readCollectionsForExport, readRowPageForExport, stageImportedRows } from "../transfers/row-transfer.js";
 import { exportedDueTimeOf, readTimerPage, toExportedAlarmFields } from "../transfers/timer-transfer.js";
 import { givenUpEffectsStatus, inspectStoredObject, listFailingTasks } from "./inspection.js";
-import { freezeForSplit, retireSplitParent, unfreezeShard } from "./split-requests.js";
 import { repairTasks } from "./task-repair.js";
 
 /** The parts of a replica that operations use. */
@@ -101,7 +101,7 @@ type Action<Argument, Result> =
   | { readonly onHost: (argument: Argument, host: HostOperationDeps) => Result };
 
 /**
- * How an operation is handled. `work` names the operation's row in the table of guards/gate.ts, which says when it may
+ * How an operation is handled. `work` names the operation's row in the table of admission/gate.ts, which says when it may
  * run. With `isBackground`, the operation first waits for a background time slice.
  */
 type Handler<Argument, Result> = { readonly work: ActivityKind; readonly isBackground?: true } & Action<
@@ -140,7 +140,7 @@ const HANDLERS: {
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // A delivery of messages is classed as "control", which the gate (guards/gate.ts) never blocks. The inbox decides
+  // A delivery of messages is classed as "control", which the gate (admission/gate.ts) never blocks. The inbox decides
   // instead, because the rule depends on the sender: while a shard that is frozen for a split drains its outbox, it
   // still accepts the messages that it has sent to itself.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
@@ -230,7 +230,7 @@ function lookUp(name: string): { spec: ShardOperationSpec; handler: Handler<unkn
 }
 
 /**
- * Returns the activity under which the gate (guards/gate.ts) decides when this operation may run. An unknown operation
+ * Returns the activity under which the gate (admission/gate.ts) decides when this operation may run. An unknown operation
  * counts as "control", which never waits, so that its sender gets the error immediately.
  */
 export function activityOfShardOperation(name: string): ActivityKind {
@@ -399,7 +399,7 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     if (wait !== undefined) {
       await wait;
       replica.checkReadable();
-      // If a split has begun, end the page. The gate (guards/gate.ts) then delays or refuses the request for the next
+      // If a split has begun, end the page. The gate (admission/gate.ts) then delays or refuses the request for the next
       // page.
       if (!canRunInShardState("shardOperation", machine)) break;
     }

@@ -7,14 +7,14 @@ import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/d
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
 import { encodeValue, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { checkObjectNotTooNew, objectTooNewReason } from "../admission/gate.js";
 import { type AppInvoker, AuthorizeFailure } from "../commands/app-invoker.js";
 import type { MethodCall } from "../commands/command-executor.js";
 import { type Method, type MethodTarget, publicMethodNames } from "../commands/method.js";
-import { checkObjectNotTooNew, objectTooNewReason } from "../guards/gate.js";
+import type { MethodCounters } from "../method-runs/method-counters.js";
 import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { initialStateOf } from "../releases/initial-fields.js";
 import { renamedTypeReason } from "../releases/release.js";
-import type { MethodCounters } from "../runtime/method-counters.js";
 import { AnswerKind } from "../state/formats/outcome.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
 import { lazyAuthorizeContext, ObjectAuthorizer } from "./authorizer.js";

@@ -2,7 +2,7 @@
  * The path that every call takes, whether it comes from gRPC, HTTP, a browser client, an effect or the embedded host. A
  * single call is a batch of one.
  *
- *   #enter     asks guards/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
+ *   #enter     asks admission/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
  *   #admitAll  checks each call (admission.ts) and the limits, and reads its object from disk if that is necessary
  *   #commands  passes commands to the executor, after one check that this replica is the runner
  *   #queries   answers queries on this replica (reads.ts), after one linearizable read barrier
@@ -18,8 +18,8 @@
  * is not taken, so calls that do not wait would pay for them too.
  */
 
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import { OpError } from "../../../shared/errors.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { findShardOperationSpec, SHARD_OPERATIONS } from "../../../shared/objects/operations.js";
 import {
   type BatchCallRef,
@@ -35,17 +35,17 @@ import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { CallLimiter } from "../../../shared/types/shard-limits.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { activityOfShardOperation, runShardOperation, type ShardOperationDeps } from "../admin/shard-operations.js";
+import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../admission/gate.js";
 import type { BatchArrival, CommandExecutor, MethodCall } from "../commands/command-executor.js";
-import { type ActivityKind, activityVerdictOf, frozenOrRetiredShardError } from "../guards/gate.js";
 import { jobDeadlineOf, type ReplicaPort } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
 import { UnstoredValuesError } from "../releases/unstored-values.js";
+import type { SplitCalls } from "../splits/split-calls.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { AdmittedCall, CallAdmission } from "./admission.js";
 import { type CallBatchHandler, CallBatchJob } from "./batch-job.js";
 import type { ObjectReads } from "./reads.js";
 import { UnknownMethod } from "./rollout-detector.js";
-import type { SplitCalls } from "./split-calls.js";
 
 /**
  * The maximum number of attempts for a command whose `authorize` reads the state (see `#executeGuarded`). A command is

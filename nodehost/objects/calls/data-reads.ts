@@ -3,6 +3,7 @@
  * for `find`, and a page of a collection's rows for `follow`.
  */
 
+import { takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import { errorDetailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { FOLLOW_LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
@@ -17,10 +18,9 @@ import type {
 import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey, successorKey } from "../../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
-import { takeFirstKeys } from "../../../shared/sorted-keys.js";
+import { checkObjectNotTooNew } from "../admission/gate.js";
+import type { IndexComparer } from "../background-jobs/index-comparer.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
-import { checkObjectNotTooNew } from "../guards/gate.js";
-import type { IndexComparer } from "../maintenance/index-comparer.js";
 import { isIndexDefinedByAnyReplica } from "../releases/declarations.js";
 import { hasCollectionMigration } from "../releases/row-migration.js";
 import {

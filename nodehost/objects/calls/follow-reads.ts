@@ -2,7 +2,7 @@
  * Serves the two reads of `follow` to the callers that `authorize` allows. One read returns a page of rows, and the
  * other is a watch that reports how far a collection has grown (`CollectionTail`).
  *
- * A web server reads each page of rows once, and shares it among many users (shared/web/gateway/feeds.ts).
+ * A web server reads each page of rows once, and shares it among many users (shared/client/web/gateway/feeds.ts).
  *
  * Invariant: if `authorize` uses the object's state to decide who may follow, each shared page says which users must
  * not get it. For that, the web server must list its users in the request. A web server that is too old to list them is
@@ -21,8 +21,8 @@ import {
   type UsersByLastAuthorizedState,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
+import { checkObjectNotTooNew } from "../admission/gate.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
-import { checkObjectNotTooNew } from "../guards/gate.js";
 import {
   hasDroppedRows,
   renamedCollectionReason,

@@ -3,7 +3,7 @@
  * serves them.
  *
  * Invariant: an answer is computed in one synchronous step, after a linearizable read barrier (`readPoint`), and only
- * if the gate (guards/gate.ts) allows it at that moment. That step is guarded against made-up values
+ * if the gate (admission/gate.ts) allows it at that moment. That step is guarded against made-up values
  * (releases/unstored-values.ts).
  */
 
@@ -26,11 +26,6 @@ import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import type { AppInvoker } from "../commands/app-invoker.js";
-import { objectRemovedError } from "../commands/command-executor.js";
-import type { MadeUpStore } from "../commands/made-up-store.js";
-import { RowsDraft } from "../drafts/rows-draft.js";
-import { watchChangeLogEnd } from "../feed/feed.js";
 import {
   type ActivityKind,
   activityVerdictOf,
@@ -39,11 +34,17 @@ import {
   checkObjectNotTooNew,
   conditionBlocks,
   frozenOrRetiredShardError,
-} from "../guards/gate.js";
-import type { IndexComparer } from "../maintenance/index-comparer.js";
+} from "../admission/gate.js";
+import type { IndexComparer } from "../background-jobs/index-comparer.js";
+import type { AppInvoker } from "../commands/app-invoker.js";
+import { objectRemovedError } from "../commands/command-executor.js";
+import type { MadeUpStore } from "../commands/made-up-store.js";
+import { RowsDraft } from "../drafts/rows-draft.js";
+import { watchChangeLogEnd } from "../feed/feed.js";
+import type { MethodCounters } from "../method-runs/method-counters.js";
 import { INTERNAL_REQUEST_OPTIONS, jobDeadlineOf, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { UnstoredValuesError } from "../releases/unstored-values.js";
-import type { MethodCounters } from "../runtime/method-counters.js";
+import type { SplitCalls } from "../splits/split-calls.js";
 import type { ObjectName } from "../state/expiry.js";
 import { AnswerKind, callResultOfAnswer } from "../state/formats/outcome.js";
 import type { BaseObjectMachine } from "../state/machine.js";
@@ -51,7 +52,6 @@ import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
 import { type AdmittedCall, type Call, type CallAdmission, ENCODED_EMPTY_ARGUMENTS } from "./admission.js";
 import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownDefinitionMemberError } from "./data-reads.js";
 import { EXPENSIVE_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
-import type { SplitCalls } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
 

@@ -5,12 +5,12 @@
  */
 
 import { MalformedError } from "../../../shared/codec/bytes.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
 import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
 import type { FollowedCollection } from "../../../shared/objects/follow.js";
@@ -20,10 +20,19 @@ import { type PlainObjectOrArray, ValueWriter } from "../../../shared/objects/va
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
+import type { Watchdog } from "../crashes/watchdog.js";
 import { Draft } from "../drafts/draft.js";
 import { Mistake } from "../drafts/draft-node.js";
 import type { RowsDraft } from "../drafts/rows-draft.js";
-import type { Watchdog } from "../guards/watchdog.js";
+import {
+  drumlineErrorMessageOf,
+  ERROR_CHARS_MAX,
+  FailureRecorder,
+  thrownTextAndStack,
+  thrownValueText,
+} from "../method-runs/failure-recorder.js";
+import { MethodWarnings } from "../method-runs/method-warnings.js";
+import { requireSync } from "../method-runs/require-sync.js";
 import { indexDeclarationOf } from "../releases/declarations.js";
 import {
   hasDroppedRows,
@@ -34,15 +43,6 @@ import {
 import { migrateRow, type RowToMigrate } from "../releases/row-migration.js";
 import { UnstoredValues } from "../releases/unstored-values.js";
 import { VisibleStates } from "../releases/visible-states.js";
-import {
-  drumlineErrorMessageOf,
-  ERROR_CHARS_MAX,
-  FailureRecorder,
-  thrownTextAndStack,
-  thrownValueText,
-} from "../runtime/failure-recorder.js";
-import { MethodWarnings } from "../runtime/method-warnings.js";
-import { requireSync } from "../runtime/require-sync.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/formats/data-changes.js";
 import { type Answer, AnswerKind } from "../state/formats/outcome.js";
 import type { ShardShapes } from "../state/formats/shapes.js";

@@ -1,8 +1,8 @@
 /** A Buffer keeps its type, and a Uint8Array keeps its own. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { decodeBrowserValue } from "../../../shared/client/web/browser/values.js";
 import { answerToJson } from "../../../shared/objects/json.js";
-import { decodeBrowserValue } from "../../../shared/web/browser/values.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, decodeValue, defineObject, encodeValue, valueFromJson, valueToJson } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";

@@ -9,7 +9,7 @@ import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { type Collection, collection, defineObject, encodeValue } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { STAGED_IMPORT_ROWS_TTL_MS } from "../maintenance/maintenance-job.js";
+import { STAGED_IMPORT_ROWS_TTL_MS } from "../background-jobs/maintenance-job.js";
 
 const MIB = 1024 * 1024;
 /** A string of this length has exactly 1 MiB as a row. */

@@ -10,9 +10,9 @@
  * postponed the expiry.
  */
 
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import { type ErrorCode, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkDeadlineNotTooFar } from "../../../shared/objects/deadline.js";
 import type { EffectCallMessage, EffectCallOrigin, Message } from "../../../shared/objects/message.js";
@@ -32,8 +32,9 @@ import {
   conditionBlocks,
   expiredObjectWaitReason,
   objectTooNewReason,
-} from "../guards/gate.js";
-import { heapLimitErrorSuffixOf } from "../guards/heap-budgets.js";
+} from "../admission/gate.js";
+import { heapLimitErrorSuffixOf } from "../admission/heap-budgets.js";
+import type { MethodCounters } from "../method-runs/method-counters.js";
 import {
   appliedResultOrError,
   DEFAULT_OBJECT_CALL_TIMEOUT_MS,
@@ -42,7 +43,6 @@ import {
   shardTime,
 } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
-import type { MethodCounters } from "../runtime/method-counters.js";
 import type { ObjectName } from "../state/expiry.js";
 import {
   type Answer,

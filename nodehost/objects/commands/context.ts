@@ -14,7 +14,7 @@ import { encodeValue, ValueWriter } from "../../../shared/objects/value.js";
 import type { Draft } from "../drafts/draft.js";
 import { Mistake } from "../drafts/draft-node.js";
 import type { RowsDraft } from "../drafts/rows-draft.js";
-import { thrownValueText } from "../runtime/failure-recorder.js";
+import { thrownValueText } from "../method-runs/failure-recorder.js";
 import type { TaskProvenance } from "../state/formats/provenance.js";
 import { Op } from "../state/formats/state-changes.js";
 import { type Envelope, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/formats/task.js";

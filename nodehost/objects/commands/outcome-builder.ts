@@ -3,14 +3,14 @@
  * its predecessor left.
  */
 
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT_ENCODING, encodeWith, type PlainObjectOrArray } from "../../../shared/objects/value.js";
+import { activityOfTask, conditionBlocks, taskTooNewReason } from "../admission/gate.js";
+import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf } from "../admission/heap-budgets.js";
+import type { CrashGuard } from "../crashes/crash-guard.js";
 import { RowsDraft } from "../drafts/rows-draft.js";
-import type { CrashGuard } from "../guards/crash-guard.js";
-import { activityOfTask, conditionBlocks, taskTooNewReason } from "../guards/gate.js";
-import { FIXED_SHARD_MEMORY_BUDGETS, heapLimitErrorSuffixOf } from "../guards/heap-budgets.js";
 import type { ShardMemoryBudgets } from "../ports/replica-port.js";
 import { InitialFields } from "../releases/initial-fields.js";
 import { VisibleStates } from "../releases/visible-states.js";

@@ -1,8 +1,8 @@
 /** The rows of a batch of commands agree with a model, and a scan pays only for the rows that it returns. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import { encodeRowKey } from "../../../shared/objects/order.js";
-import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { StoredObject } from "../state/formats/stored-object.js";
 import { RowsDraft } from "./rows-draft.js";

@@ -4,8 +4,8 @@
  * changes of the last command are tentative until `commit`.
  */
 
+import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import { advanceAppendCounter, type KeyRange, successorKey } from "../../../shared/objects/order.js";
-import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/formats/data-changes.js";
 import {
   collectionMetadataOf,

@@ -23,7 +23,7 @@ import { encodeShardOperationCall } from "../../../shared/objects/operations.js"
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { canRunInShardState } from "../guards/gate.js";
+import { canRunInShardState } from "../admission/gate.js";
 import { DEFAULT_OBJECT_CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { activeBackupHold } from "../state/formats/holds.js";
 import type { EffectTask } from "../state/stores/task-store.js";

@@ -6,7 +6,7 @@
 import type { Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
-import type { BackgroundJob } from "../runtime/background-job.js";
+import type { BackgroundJob } from "../admission/background-job.js";
 import type { EffectScopes } from "./effect-scopes.js";
 import type { InterruptedAttempts } from "./interrupted-attempts.js";
 

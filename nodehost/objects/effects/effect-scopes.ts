@@ -15,8 +15,8 @@ import {
   getEffectContextStorage,
   interceptUnhandledEffectErrors,
 } from "../../../shared/patches/process-guard.js";
-import type { Watchdog } from "../guards/watchdog.js";
-import { thrownTextAndStack } from "../runtime/failure-recorder.js";
+import type { Watchdog } from "../crashes/watchdog.js";
+import { thrownTextAndStack } from "../method-runs/failure-recorder.js";
 import type { Effect } from "../state/formats/task.js";
 
 const STRAY_PERIOD_MS = 10_000;

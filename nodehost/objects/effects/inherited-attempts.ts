@@ -12,7 +12,7 @@ import { createShardOperationCaller } from "../../../shared/objects/operations.j
 import type { ForwardedEffectAttemptsResult } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { activityVerdictOf } from "../guards/gate.js";
+import { activityVerdictOf } from "../admission/gate.js";
 import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort } from "../ports/replica-port.js";
 import { EntryKind, readEntryKind } from "../state/formats/entry.js";
 import { isInheritedReplicaId, toInheritedReplicaId } from "../state/formats/split.js";

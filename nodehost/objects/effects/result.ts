@@ -27,7 +27,7 @@ import {
 } from "../../../shared/objects/value-kinds.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { takeBytesWithinLimit } from "../commands/context.js";
-import { drumlineErrorMessageOf, ERROR_CHARS_MAX, thrownValueText } from "../runtime/failure-recorder.js";
+import { drumlineErrorMessageOf, ERROR_CHARS_MAX, thrownValueText } from "../method-runs/failure-recorder.js";
 import { type Answer, AnswerKind } from "../state/formats/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */

@@ -21,9 +21,12 @@ import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-scheduler.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
+import { BackgroundJob } from "../admission/background-job.js";
+import { activityVerdictOf, DELETED_KEYSPACE_POLL_MS, isKeyspaceDeleted, taskTooNewReason } from "../admission/gate.js";
 import { failedAnswer } from "../commands/app-invoker.js";
-import type { CrashGuard } from "../guards/crash-guard.js";
-import { activityVerdictOf, DELETED_KEYSPACE_POLL_MS, isKeyspaceDeleted, taskTooNewReason } from "../guards/gate.js";
+import type { CrashGuard } from "../crashes/crash-guard.js";
+import { parseStoredTaskError } from "../method-runs/failure-recorder.js";
+import type { MethodCounters } from "../method-runs/method-counters.js";
 import {
   commitEntry,
   INTERNAL_REQUEST_OPTIONS,
@@ -32,9 +35,6 @@ import {
   shardTime,
 } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
-import { BackgroundJob } from "../runtime/background-job.js";
-import { parseStoredTaskError } from "../runtime/failure-recorder.js";
-import type { MethodCounters } from "../runtime/method-counters.js";
 import { type Answer, AnswerKind } from "../state/formats/outcome.js";
 import { isInheritedReplicaId } from "../state/formats/split.js";
 import {

@@ -15,9 +15,9 @@ import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../commands/app-invoker.js";
 import { storedVersionOfTask } from "../commands/method.js";
+import type { FailureRecorder } from "../method-runs/failure-recorder.js";
+import { drumlineErrorMessageOf } from "../method-runs/failure-recorder.js";
 import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
-import type { FailureRecorder } from "../runtime/failure-recorder.js";
-import { drumlineErrorMessageOf } from "../runtime/failure-recorder.js";
 import { type Answer, AnswerKind } from "../state/formats/outcome.js";
 import {
   createUnknownEffectResult,

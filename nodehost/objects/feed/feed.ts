@@ -13,10 +13,10 @@ import {
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
 import type { CallOptions } from "../../api/options/call-options.js";
+import { canRunInShardState, checkCanStillRunInShardState } from "../admission/gate.js";
+import type { FeedComparer } from "../background-jobs/feed-comparer.js";
 import type { AppInvoker } from "../commands/app-invoker.js";
 import type { MadeUpStore } from "../commands/made-up-store.js";
-import { canRunInShardState, checkCanStillRunInShardState } from "../guards/gate.js";
-import type { FeedComparer } from "../maintenance/feed-comparer.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
 import type { BaseObjectMachine } from "../state/machine.js";

@@ -15,7 +15,7 @@
  */
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { hasErrorReason, isOpError } from "../../../shared/errors.js";
-import { OVERLOAD_THRESHOLDS } from "../../../shared/overload-thresholds.js";
+import { OVERLOAD_THRESHOLDS } from "../../../shared/retries/overload-thresholds.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 

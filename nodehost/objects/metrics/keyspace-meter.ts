@@ -18,8 +18,8 @@ import {
   REPORTED_KEYSPACES_MAX,
   type ShardBudgetName,
 } from "../../../shared/types/object-reports.js";
-import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS } from "../maintenance/shard-clock.js";
-import { emptyTimedRunCounts, type MethodRunCounts, type TimedRunCounts } from "../runtime/method-counters.js";
+import { SHARD_CLOCK_AHEAD_OF_HOST_WARN_MS } from "../background-jobs/shard-clock.js";
+import { emptyTimedRunCounts, type MethodRunCounts, type TimedRunCounts } from "../method-runs/method-counters.js";
 import { taskDisplayName } from "../state/formats/task.js";
 import type { ObjectShardStats } from "./shard-meter.js";
 

@@ -6,7 +6,7 @@
 import type { MetricFamily, MetricLabels, MetricSample } from "../../../shared/env/env.js";
 import { MS_PER_SECOND } from "../../../shared/env/text-metrics.js";
 import { METHOD_RUN_OUTCOMES, RUN_DURATION_BUCKET_BOUNDS_MS } from "../../../shared/types/object-reports.js";
-import type { TimedRunCounts } from "../runtime/method-counters.js";
+import type { TimedRunCounts } from "../method-runs/method-counters.js";
 import type { HostObjectStats, LeaderShardTotals, Row } from "./keyspace-meter.js";
 
 const DATA_GAUGES = [

@@ -5,9 +5,9 @@
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudgetName } from "../../../shared/types/object-reports.js";
+import { isKeyspaceDeleted } from "../admission/gate.js";
+import { shardClockAheadOfHostMs } from "../background-jobs/shard-clock.js";
 import type { EffectRunner } from "../effects/runner.js";
-import { isKeyspaceDeleted } from "../guards/gate.js";
-import { shardClockAheadOfHostMs } from "../maintenance/shard-clock.js";
 import { type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { taskDisplayName } from "../state/formats/task.js";
 import { indexStatusOf } from "../state/index-status.js";

@@ -8,7 +8,7 @@
  * or lists it as `dropped`. A rollback only brings back recorded names, so it never looks like a rename.
  */
 
-import { EMPTY_LIST } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../../shared/collections/lazy-list.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { migrationStepsOf } from "../../../shared/objects/migration.js";
 import { shardSupports } from "../../../shared/types/features.js";

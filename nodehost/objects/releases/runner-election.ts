@@ -21,7 +21,8 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { shardSealedError } from "../../rsm/index.js";
-import { canRunInShardState } from "../guards/gate.js";
+import { BackgroundJob } from "../admission/background-job.js";
+import { canRunInShardState } from "../admission/gate.js";
 import {
   canRaiseFeatureLevel,
   commitEntry,
@@ -29,7 +30,6 @@ import {
   type ReplicaPort,
   raiseFeatureLevel,
 } from "../ports/replica-port.js";
-import { BackgroundJob } from "../runtime/background-job.js";
 import { encodeVersionAnnouncementEntry, type TypeVersions } from "../state/formats/entry.js";
 import { isInheritedReplicaId } from "../state/formats/split.js";
 import { typeAndIndexVersionsOf } from "./declarations.js";

@@ -15,7 +15,7 @@ import {
   type PlainObjectOrArray,
 } from "../../../shared/objects/value.js";
 import { Mistake } from "../drafts/draft-node.js";
-import { requireSync } from "../runtime/require-sync.js";
+import { requireSync } from "../method-runs/require-sync.js";
 import { hasField, isNested, keyOf, lacksField, parentIn } from "../state/formats/field-paths.js";
 import {
   type Baseline,

@@ -10,7 +10,7 @@ import { all } from "../../../test/kit/data-model.js";
 import { importTargetOf } from "../../../test/kit/import-target.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { SplitShards, streamOf } from "../../../test/kit/split-shards.js";
-import { ReleaseCheck } from "../admin/release-check.js";
+import { ReleaseCheck } from "../release-check/release-check.js";
 import { readSnapshotInventory, readSnapshotObjects } from "../transfers/backup.js";
 import { InitialFields } from "./initial-fields.js";
 

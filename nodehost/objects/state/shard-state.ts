@@ -1,5 +1,5 @@
 /**
- * The lifecycle states of a shard. The lifecycle state is replicated, and only log entries change it. guards/gate.ts
+ * The lifecycle states of a shard. The lifecycle state is replicated, and only log entries change it. admission/gate.ts
  * says what may run in each state, and split.ts describes the phases of a frozen shard (born, draining and sealed).
  *
  *   copy of a backup                          child of a split

@@ -8,8 +8,8 @@
  * flight.
  */
 
+import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
-import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
 import type { LmdbChange } from "../../lmdb/index.js";
 import { KeyGaps } from "./key-gaps.js";

@@ -9,7 +9,7 @@
  * Invariants: gaps do not overlap. Scans jump over the keys in a gap, so when such a key must be found in the source
  * again, the owner calls `reveal` or `clear`.
  */
-import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
+import { type KeyRange, SortedKeys } from "../../../shared/collections/sorted-keys.js";
 
 /** The keys from `from` (inclusive) to `to` (exclusive). */
 interface Gap {

@@ -1,6 +1,6 @@
 /** A table in memory whose values are strings with one character per byte. */
 
-import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
+import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import { Footprints, type MemoryFootprint } from "./footprints.js";
 import type { Table, TableView, ValueCodec } from "./port.js";
 

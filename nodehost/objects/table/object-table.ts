@@ -15,10 +15,10 @@
  * in its stored form. The cache counts only the extra memory that a value takes while it is cached.
  */
 
+import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import { type BlockPool, threadBlockPool } from "../../../shared/env/block-pool.js";
 import type { ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
-import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
 import { Footprints, type MemoryFootprint } from "./footprints.js";
 import { PackedSortedMap, type PagesView } from "./packed-sorted-map.js";

@@ -12,8 +12,8 @@
  *   as the entries that change, and at most one more copy of the map.
  */
 import { assert, defined } from "../../../shared/assert.js";
+import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import type { Block, BlockPool } from "../../../shared/env/block-pool.js";
-import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import {
   allEntriesOf,
   compareName,

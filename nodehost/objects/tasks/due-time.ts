@@ -6,7 +6,7 @@
  */
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { DATE_MAX_MS } from "../../../shared/objects/define.js";
-import { thrownValueText } from "../runtime/failure-recorder.js";
+import { thrownValueText } from "../method-runs/failure-recorder.js";
 
 /** An earlier time counts as a mistake. This covers durations of up to 20 years, and all times in seconds. */
 const EARLIEST_MS = Date.UTC(1990, 0);

@@ -23,7 +23,7 @@
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
-import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../guards/gate.js";
+import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../admission/gate.js";
 import { commitEntry, type ReplicaPort } from "../ports/replica-port.js";
 import {
   dueExpiryOf,

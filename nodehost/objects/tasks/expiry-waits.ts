@@ -8,10 +8,10 @@ import { type ErrorCode, isOpError } from "../../../shared/errors.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallOptions } from "../../api/options/call-options.js";
-import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../guards/gate.js";
+import { type ActivityKind, conditionBlocks, expiredObjectWaitReason } from "../admission/gate.js";
+import { WaitingCalls } from "../admission/waiting-calls.js";
 import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
-import { WaitingCalls } from "../runtime/waiting-calls.js";
 import { mayHaveDueTimers, type ObjectName } from "../state/expiry.js";
 import type { StoredObject } from "../state/formats/stored-object.js";
 import { objectIdOf } from "../state/stores/task-store.js";
@@ -65,7 +65,7 @@ export class ExpiryWaits {
   }
 
   /**
-   * True if the object has expired, and this kind of activity must therefore wait (guards/gate.ts) until the object is
+   * True if the object has expired, and this kind of activity must therefore wait (admission/gate.ts) until the object is
    * removed or its expiry is postponed.
    */
   blocks(work: ActivityKind, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean {

@@ -13,11 +13,11 @@ import type { DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { type BackpressureTarget, type Delay, encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { canRunInShardState } from "../guards/gate.js";
-import { heapLimitErrorSuffixOf, OUTBOX_TO_DESTINATION_BUDGET_RATIO } from "../guards/heap-budgets.js";
+import { BackgroundJob } from "../admission/background-job.js";
+import { canRunInShardState } from "../admission/gate.js";
+import { heapLimitErrorSuffixOf, OUTBOX_TO_DESTINATION_BUDGET_RATIO } from "../admission/heap-budgets.js";
 import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
-import { BackgroundJob } from "../runtime/background-job.js";
 import {
   encodeIncomingMessagesEntry,
   encodeMessagesDeliveredEntry,

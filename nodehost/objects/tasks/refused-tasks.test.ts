@@ -5,7 +5,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { defineObject, Refusal } from "../../../shared/objects/define.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { FIXED_SHARD_MEMORY_BUDGETS } from "../guards/heap-budgets.js";
+import { FIXED_SHARD_MEMORY_BUDGETS } from "../admission/heap-budgets.js";
 
 function credit(state: { balance: number; isFrozen: boolean }, amount: number): void {
   if (state.isFrozen) throw new Refusal("frozen");

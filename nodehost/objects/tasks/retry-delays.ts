@@ -2,10 +2,11 @@
  * The pause before a task or an effect runs again. The pause has jitter, so that work that has failed together is not
  * retried together. `TestObjects` relies on the pause having no jitter if the random number is 0.
  */
-import { backoffMs } from "../../../shared/backoff.js";
+
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { Random } from "../../../shared/env/env.js";
 import type { EffectOptions } from "../../../shared/objects/definition.js";
+import { backoffMs } from "../../../shared/retries/backoff.js";
 import { STOPPED_TASK_DUE_MS } from "../state/stores/task-store.js";
 
 type RandomInts = Pick<Random, "int">;

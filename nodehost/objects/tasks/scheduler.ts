@@ -10,7 +10,7 @@
  */
 
 import type { Delay } from "../../../shared/objects/operations.js";
-import type { CrashGuard } from "../guards/crash-guard.js";
+import { BackgroundJob } from "../admission/background-job.js";
 import {
   activityOfTask,
   canRunInShardState,
@@ -18,10 +18,10 @@ import {
   DELETED_KEYSPACE_POLL_MS,
   expiredObjectWaitReason,
   isKeyspaceDeleted,
-} from "../guards/gate.js";
+} from "../admission/gate.js";
+import type { CrashGuard } from "../crashes/crash-guard.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import type { RunnerElection } from "../releases/runner-election.js";
-import { BackgroundJob } from "../runtime/background-job.js";
 import { mayHaveDueTimers } from "../state/expiry.js";
 import { isEffect, TaskKind } from "../state/formats/task.js";
 import { encodeFireTimersEntry } from "../state/formats/task-changes.js";

@@ -6,6 +6,7 @@
 import { splitIntoPages } from "../../../shared/client/objects/record-kinds.js";
 import { decodeTimerFields } from "../../../shared/client/objects/timer-transfer.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
+import { producerToIterable } from "../../../shared/collections/pulled.js";
 import type { Row } from "../../../shared/objects/collection.js";
 import {
   type EncodedTimer,
@@ -15,7 +16,6 @@ import {
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { decodeValue, EXACT_ENCODING, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { producerToIterable } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { TaskProvenance } from "../state/formats/provenance.js";
 import { readSentMessageFrame } from "../state/formats/sent-message.js";

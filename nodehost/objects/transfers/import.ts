@@ -34,9 +34,9 @@ import {
   type PlainObject,
 } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/options/call-options.js";
+import { checkCanStillRunInShardState } from "../admission/gate.js";
 import { type AppInvoker, EMPTY_ANSWER, failedAnswer } from "../commands/app-invoker.js";
 import { checkAlarmTime } from "../commands/context.js";
-import { checkCanStillRunInShardState } from "../guards/gate.js";
 import { commitEntry, type ReplicaPort, shardTime } from "../ports/replica-port.js";
 import { indexDeclarationOf } from "../releases/declarations.js";
 import { InitialFields } from "../releases/initial-fields.js";

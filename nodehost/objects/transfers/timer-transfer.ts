@@ -17,7 +17,7 @@ import {
 } from "../../../shared/objects/operations.js";
 import { isPlain, type PlainObject } from "../../../shared/objects/value.js";
 import { checkTimerName } from "../commands/context.js";
-import { parseStoredTaskError } from "../runtime/failure-recorder.js";
+import { parseStoredTaskError } from "../method-runs/failure-recorder.js";
 import { legacyTimerSeed, type TaskProvenance } from "../state/formats/provenance.js";
 import { fallbackTypeVersionOf, type StoredObject } from "../state/formats/stored-object.js";
 import { ALARM_TASK_NAME, EXPIRY_TASK_NAME, EXPIRY_TIMER_LABEL, TaskKind } from "../state/formats/task.js";

@@ -3,7 +3,7 @@
  * write to i − 1. Otherwise a write of the old entries could complete late, and would count for the new entries that
  * have replaced them at the same indexes (P10 in docs/internals/pitfalls.md).
  */
-import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 
 /** One update that the log store is writing, and has not confirmed as durable yet. */

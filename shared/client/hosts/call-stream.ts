@@ -15,7 +15,7 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
-import { ADMITS_ALL } from "../../overload-thresholds.js";
+import { ADMITS_ALL } from "../../retries/overload-thresholds.js";
 import type { ShardId } from "../../types/ids.js";
 import { cancelStreamQuietly } from "../../wire/grpc.js";
 import { errorFromGrpcStatus, errorFromWire, errorWithOutcome, type Received, type Sent } from "../../wire/index.js";

@@ -7,8 +7,8 @@
  * new calls are rejected immediately unless their expected wait is short.
  */
 
-import { OverloadPeriod } from "../../overload-period.js";
-import { OVERLOAD_THRESHOLDS } from "../../overload-thresholds.js";
+import { OverloadPeriod } from "../../retries/overload-period.js";
+import { OVERLOAD_THRESHOLDS } from "../../retries/overload-thresholds.js";
 import type { ShardId } from "../../types/ids.js";
 import { ANSWER_GRACE_MS } from "./timing.js";
 

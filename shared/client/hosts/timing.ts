@@ -1,5 +1,5 @@
 /** The durations that several parts of the client share, in milliseconds. */
-import { backoffMs } from "../../backoff.js";
+import { backoffMs } from "../../retries/backoff.js";
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
 /** How often open calls are checked. This is the resolution of every timeout. */

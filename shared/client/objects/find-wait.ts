@@ -1,6 +1,7 @@
 /** The retry schedule of a `find` that waits for an index to be built. */
-import { backoffMs } from "../../backoff.js";
+
 import type { RetrySchedule } from "../../objects/find.js";
+import { backoffMs } from "../../retries/backoff.js";
 
 const FIRST_MS = 10;
 const MAX_MS = 500;

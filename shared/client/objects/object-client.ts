@@ -16,9 +16,9 @@ import type {
   TaskSelection,
 } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
-import type { Attachment, WebServer } from "../../web/gateway/attach.js";
-import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../index.js";
+import type { Attachment, WebServer } from "../web/gateway/attach.js";
+import type { AttachOptions } from "../web/gateway/options.js";
 import type { FeedOptions, FullRecordChangeBatch } from "./feed-reader.js";
 import type { ClientFollowOptions, HandleOptions } from "./object-options.js";
 import type { ImportCounts, ImportOptions } from "./transfer.js";

@@ -3,8 +3,8 @@ import { type CallId, type ObjectAnswer, type ObjectCall, ON_BEHALF_TYPE_PREFIX 
 import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import type { PerCallerHostTransport } from "../../web/gateway/route.js";
 import type { ClientCallOptions } from "../index.js";
+import type { PerCallerHostTransport } from "../web/gateway/route.js";
 import type { CallIds } from "./call-ids.js";
 import { createFollowTransport, type KeyspaceCallRoute } from "./data-calls.js";
 import type { ObjectShardClient } from "./object-shard-client.js";

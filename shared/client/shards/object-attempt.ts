@@ -12,7 +12,7 @@ import {
   ON_BEHALF_TYPE_PREFIX,
   SHARD_OPERATION_TYPE,
 } from "../../objects/port.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
+import { canRetryOnAnotherHost } from "../../retries/retry.js";
 import type { ShardId } from "../../types/ids.js";
 import { type AttemptOptions, PARENT_CALL_OPTION_KEY } from "../hosts/call-sender.js";
 import { BacklogError } from "../hosts/call-stream.js";

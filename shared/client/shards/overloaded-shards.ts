@@ -9,7 +9,7 @@
  * file also remembers when each shard last answered a proposal.
  */
 
-import { OverloadPeriod } from "../../overload-period.js";
+import { OverloadPeriod } from "../../retries/overload-period.js";
 import type { ShardId } from "../../types/ids.js";
 
 /**

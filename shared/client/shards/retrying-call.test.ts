@@ -8,7 +8,7 @@ import { HANG_MS } from "../../../test/kit/wait.js";
 import { silentLogger } from "../../env/env.js";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
+import { canRetryOnAnotherHost } from "../../retries/retry.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { OverloadedShards } from "./overloaded-shards.js";

@@ -7,11 +7,11 @@
  * exceptions: creating or throwing an error costs more than a whole call.
  */
 
-import { backoffMs } from "../../backoff.js";
+import { EMPTY_LIST } from "../../collections/lazy-list.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { hasErrorReason, isOpError, OpError } from "../../errors.js";
-import { EMPTY_LIST } from "../../lazy-list.js";
-import { isErrorFromReplica } from "../../retry.js";
+import { backoffMs } from "../../retries/backoff.js";
+import { isErrorFromReplica } from "../../retries/retry.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import { blockedHostWaitDeadlineMs, NEVER_TIMESTAMP_MS } from "../hosts/fate.js";

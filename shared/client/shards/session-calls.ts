@@ -1,7 +1,7 @@
 /** The requests with which a client uses sessions on one shard, and the meaning of their errors. */
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, type OpError } from "../../errors.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
+import { canRetryOnAnotherHost } from "../../retries/retry.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 

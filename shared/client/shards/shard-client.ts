@@ -22,7 +22,7 @@ import { CALL_OPTIONS } from "../../input/option-table.js";
 import { checkShardName } from "../../input/shard-name.js";
 import { isShardOperationCall, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
-import { canRetryOnAnotherHost } from "../../retry.js";
+import { canRetryOnAnotherHost } from "../../retries/retry.js";
 import type { DeploymentRef } from "../../types/deployment.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";

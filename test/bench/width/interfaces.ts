@@ -9,9 +9,13 @@ import { WebSocket } from "ws";
 import { runCli } from "../../../deploy/cli/program/program.js";
 import { connect, type FeedClient, type ObjectClient } from "../../../nodehost/objects.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
-import { type BrowserClient, connect as connectBrowser } from "../../../shared/web/browser/index.js";
-import { createFollowSource, createWatchSource, type HookDataSource } from "../../../shared/web/react/sources.js";
-import { getHookStoreSnapshot, subscribeToHookStore } from "../../../shared/web/react/stores.js";
+import { type BrowserClient, connect as connectBrowser } from "../../../shared/client/web/browser/index.js";
+import {
+  createFollowSource,
+  createWatchSource,
+  type HookDataSource,
+} from "../../../shared/client/web/react/sources.js";
+import { getHookStoreSnapshot, subscribeToHookStore } from "../../../shared/client/web/react/stores.js";
 import { LONG_TIMEOUT } from "../workload/deployment.js";
 import { Item, OTHER_TYPES, Room } from "./app.js";
 import type { Stage, Via } from "./stage.js";

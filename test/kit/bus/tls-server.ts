@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { createSecureContext, TLSSocket } from "node:tls";
-import type { CertificateFiles } from "../../../shared/tls/index.js";
+import type { CertificateFiles } from "../../../shared/access/tls/index.js";
 
 export interface TlsServer {
   readonly port: number;

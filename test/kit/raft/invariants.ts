@@ -4,7 +4,7 @@ import { isQuiesceDue } from "../../../nodehost/raft/quiesce.js";
 import type { Raft } from "../../../nodehost/raft/raft.js";
 import type { Counters, PeerStatus, RaftRole } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
-import { LazyMap } from "../../../shared/lazy-map.js";
+import { LazyMap } from "../../../shared/collections/lazy-map.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import { describeMessage } from "./describe.js";
 

@@ -24,7 +24,7 @@ import { isOpError } from "../../../shared/errors.js";
 import { type FindRequest, findAcrossShards, type RetrySchedule } from "../../../shared/objects/find.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
-import { canRetryOnAnotherHost } from "../../../shared/retry.js";
+import { canRetryOnAnotherHost } from "../../../shared/retries/retry.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { all } from "../../kit/data-model.js";
 import { Mirror } from "../../kit/mirror.js";

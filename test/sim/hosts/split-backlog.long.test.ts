@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runSplitPhaseRequest, type SplitRequestContext } from "../../../nodehost/agent/split-requests.js";
-import { createSplitHooks } from "../../../nodehost/objects/admin/split-requests.js";
+import { createSplitHooks } from "../../../nodehost/objects/splits/split-requests.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";

@@ -26,7 +26,7 @@ import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import type { Env } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
-import { ADMITS_ALL } from "../../../shared/overload-thresholds.js";
+import { ADMITS_ALL } from "../../../shared/retries/overload-thresholds.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { History, type Operation } from "../hosts/history.js";

@@ -26,8 +26,8 @@
  *            (value.ts)
  */
 import { wrongArgumentsErrorFields } from "../../../../shared/codec/stored-phrases.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../../shared/collections/lazy-list.js";
 import { OpError } from "../../../../shared/errors.js";
-import { EMPTY_LIST, pushOrCreate } from "../../../../shared/lazy-list.js";
 import { writeObjectMessage } from "../../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../../shared/objects/port.js";
 import type { ValueReader } from "../../../../shared/objects/value.js";

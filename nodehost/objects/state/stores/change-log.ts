@@ -25,7 +25,7 @@
  */
 import { crc32 } from "node:zlib";
 import { defined } from "../../../../shared/assert.js";
-import { EMPTY_LIST } from "../../../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../../../shared/collections/lazy-list.js";
 import {
   decodeSortableNumber,
   encodeSortableNumber,

@@ -1,6 +1,6 @@
 /**
  * Remembers what `migrate` has made of each state and row that the change feed has delivered, so that other code can be
- * compared with it (maintenance/feed-comparer.ts). Part of the replicated state from feature level 12 on. An arrow
+ * compared with it (background-jobs/feed-comparer.ts). Part of the replicated state from feature level 12 on. An arrow
  * separates the key of a row from its value:
  *
  *   fingerprints  type → varint epoch

@@ -25,6 +25,7 @@
  *   their index entries from the index build (the "fill").
  */
 
+import { Observers } from "../../../../shared/collections/observers.js";
 import {
   advanceAppendCounter,
   decodeIndexValue,
@@ -36,7 +37,6 @@ import {
   rangeWithPrefix,
 } from "../../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../../shared/objects/value.js";
-import { Observers } from "../../../../shared/observers.js";
 import { MemoryRowTable } from "../../table/memory-row-table.js";
 import { MemoryObjectTable } from "../../table/object-table.js";
 import type { Table } from "../../table/port.js";

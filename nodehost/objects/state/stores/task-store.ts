@@ -52,7 +52,7 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
  */
 export const STOPPED_TASK_DUE_MS = 8.64e15;
 /**
- * The special due time of a task that waits until a host has the type version that the task needs (guards/gate.ts). The
+ * The special due time of a task that waits until a host has the type version that the task needs (admission/gate.ts). The
  * value `STOPPED_TASK_DUE_MS - 1` is not free for this: it is the cap on the due time after a `RetryAfter`.
  */
 export const AWAITS_TYPE_VERSION_DUE_MS = STOPPED_TASK_DUE_MS - 2;
@@ -367,7 +367,7 @@ export function isTaskStoppedAfterCrash({ dueMs, failures }: Task): boolean {
   return dueMs === STOPPED_TASK_DUE_MS && failures > 0;
 }
 
-/** True if the task waits for a host with a newer version of its object type (guards/gate.ts). */
+/** True if the task waits for a host with a newer version of its object type (admission/gate.ts). */
 export function isAwaitingTypeVersion({ dueMs, failures }: Task): boolean {
   return dueMs === AWAITS_TYPE_VERSION_DUE_MS && failures > 0;
 }
