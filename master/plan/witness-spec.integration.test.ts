@@ -41,6 +41,15 @@ test("a new shard gets its voters first, then its witness, on a host of its own"
   assert.ok(kinds.indexOf("joinWitness") < kinds.indexOf("addWitness"), "it runs before a quorum can need its vote");
 });
 
+test("a surplus non-voting member leaves the only host that can take a missing witness", () => {
+  const world = World.ready(3, [{ voters: 2, nonVotings: 1 }]);
+  settled(world);
+  world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 2, witnesses: 1 }), atMs: 0 });
+  settled(world);
+  const m = world.shards.get(1)?.membership;
+  assert.deepEqual([m?.voters.size, m?.witnesses.size, m?.nonVotings.size], [2, 1, 0]);
+});
+
 test("a lost witness is removed before the new one is added: two live voters are a quorum of two, not of four", () => {
   const world = pair();
   const from = world.requests.length;

@@ -151,6 +151,8 @@ function fixWitnesses(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
   if (actual > wanted && extra !== undefined)
     return removing(facts, extra, `${pluralize(actual, "witness", "witnesses")}, wanted ${wanted}`);
   if (evicted === undefined && actual >= wanted) return undefined;
+  // A surplus non-voting member may occupy the only host that could take the witness, so `fixNonVoters` comes first.
+  if (facts.nonVotings.length > facts.nonVoterSlots.wanted && surplusOf(facts).length > 0) return undefined;
   const reason =
     evicted === undefined
       ? `${actual} of ${pluralize(wanted, "witness", "witnesses")}`
