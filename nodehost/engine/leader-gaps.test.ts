@@ -18,9 +18,9 @@ function rig(stored: { shardId: number }[] = []) {
   const gaps = new LeaderGaps({ now: () => clock.nowMs, tickMs: TICK_MS, replicas, stored });
   const tell = gaps.observing(undefined);
   tell({ type: "replicaReady", shardId: 1, replicaId: 1 });
-  const follow = (leaderId: number): void => {
+  const follow = (leaderId: number, term = 1): void => {
     raft.leaderId = leaderId;
-    tell({ type: "leaderUpdated", shardId: 1, replicaId: 1, leaderId, term: 1 });
+    tell({ type: "leaderUpdated", shardId: 1, replicaId: 1, leaderId, term });
   };
   const runTo = (untilMs: number): void => {
     while (clock.nowMs < untilMs) {
@@ -41,6 +41,20 @@ test("the first election of a new replica and an ordinary election leave no gap"
   runTo(11_200);
   follow(3);
   assert.equal(reported(), undefined);
+});
+
+test("a leader that hands over has no gap, and one that loses its quorum has had none for a timeout", () => {
+  const { raft, follow, runTo, reported } = rig();
+  runTo(10_000);
+  raft.leaderContactMs = 10_000;
+  follow(1, 2);
+  runTo(12_500);
+  follow(0, 3);
+  runTo(12_700);
+  follow(1, 4);
+  assert.equal(reported(), undefined);
+  follow(0, 4);
+  assert.deepEqual(reported(), [{ fromMs: 11_700 }]);
 });
 
 test("a gap begins at the last contact with the leader, and is reported for an hour", () => {

@@ -5,10 +5,10 @@
  *
  * A gap alone is no outage, because the other members may have served without this replica. No decision depends on gaps.
  */
-import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { ReplicaId, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import { totalVotes, type Voting } from "../../shared/types/quorum.js";
 import type { ClusterInfo, LeaderGap } from "../../shared/types/replica-report.js";
-import type { EventSink, HostEvent } from "./ports/events.js";
+import type { EventSink, HostEvent, LeaderUpdatedEvent } from "./ports/events.js";
 
 /** Shorter gaps are ordinary elections, and are forgotten. */
 const GAP_MS_MIN = 1_500;
@@ -47,6 +47,8 @@ export class LeaderGaps {
   readonly #gaps = new Map<ShardId, readonly LeaderGap[]>();
   /** New replicas that have not had a leader yet. They have lost nothing, so they have no gap. */
   readonly #neverLed = new Set<ShardId>();
+  /** The term of each replica that leads. */
+  readonly #leadingTerms = new Map<ShardId, Term>();
   #aliveMs: number | undefined;
   #prunedMs = 0;
   #hasEnded = false;
@@ -88,13 +90,16 @@ export class LeaderGaps {
       case "replicaFaulted":
       case "replicaUnloaded":
         this.#open(event.shardId, this.#advance());
+        this.#leadingTerms.delete(event.shardId);
         return;
       case "leaderUpdated":
-        if (event.leaderId === 0) this.#open(event.shardId, this.#lastContactMs(event.shardId, this.#advance()));
+        if (event.leaderId === 0) this.#open(event.shardId, this.#lastContactMs(event, this.#advance()));
         else {
           this.#close(event.shardId, this.#advance());
           this.#neverLed.delete(event.shardId);
         }
+        if (event.leaderId === event.replicaId) this.#leadingTerms.set(event.shardId, event.term);
+        else this.#leadingTerms.delete(event.shardId);
     }
   }
 
@@ -122,14 +127,16 @@ export class LeaderGaps {
 
   /**
    * A replica notices the loss of its leader only after a timeout. A follower knows its last contact. The value is
-   * outdated on a former leader and on a follower that was quiesced, and these have waited for about one timeout.
+   * outdated on a former leader and on a follower that was quiesced, and these have waited for about one timeout. A
+   * leader that sees a higher term has waited for nothing: without a quorum, it would have stepped down in its own term.
    */
-  #lastContactMs(shardId: ShardId, nowMs: number): number {
+  #lastContactMs({ shardId, term }: LeaderUpdatedEvent, nowMs: number): number {
     const replica = this.#deps.replicas.get(shardId);
-    if (replica === undefined) return nowMs;
+    const leadingTerm = this.#leadingTerms.get(shardId);
+    if (replica === undefined || (leadingTerm !== undefined && term > leadingTerm)) return nowMs;
     const { raft, electionTimeoutMs } = replica;
     const contactMs = Math.round(raft.leaderContactMs - this.originMs);
-    const isRecent = nowMs - contactMs <= 3 * electionTimeoutMs;
+    const isRecent = leadingTerm === undefined && nowMs - contactMs <= 3 * electionTimeoutMs;
     return Math.max(1, isRecent ? contactMs : Math.round(nowMs - electionTimeoutMs));
   }
 
