@@ -162,12 +162,12 @@ describe("dashboard queries with 2,100 hosts", () => {
 
   it("refuses unknown queries, and names the valid ones", async () => {
     await refused("shard/999999", "DL_ERR_SHARD_NOT_FOUND", /999999/);
-    await refused("shard/__proto__", "DL_ERR_INVALID_ARGUMENT", /whole number/);
+    await refused("shard/__proto__", "DL_ERR_SHARD_NOT_FOUND", /no shard has the name/);
     await refused("host/nobody", "DL_ERR_HOST_NOT_FOUND", /nobody/);
     await refused("shards?limit=100000", "DL_ERR_INVALID_ARGUMENT", /1 to 200/);
     await refused("shards?after=-1", "DL_ERR_INVALID_ARGUMENT", /"-1"/);
     await refused("secrets", "DL_ERR_INVALID_ARGUMENT", /overview/);
-    await refused(`shards?search=${"a".repeat(600)}`, "DL_ERR_INVALID_ARGUMENT", /500 characters/);
+    await refused(`shards?search=${"a".repeat(2_000)}`, "DL_ERR_INVALID_ARGUMENT", /2000 characters/);
   });
 });
 
