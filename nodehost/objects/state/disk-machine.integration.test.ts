@@ -224,6 +224,9 @@ test("a damaged row makes its replica yield, and a command that catches the erro
   const file = objects.tableFile(0, 2);
   writeFileSync(file, readFileSync(file, "latin1").replaceAll("a precious text  ", "a damaged text!  "), "latin1");
   await objects.restart(0);
+  const info = () => objects.hosts.host(0).getShardInfo(2, { skipStateHash: true });
+  // Until then it would hand the leadership back, and another replica would run the command.
+  await eventually("the damaged replica is ready", () => objects.hosts.host(0).whyNotReady() === "");
   await eventually("the damaged replica leads", async () => {
     const leader = await objects.hosts.leader(2);
     objects.hosts.host(leader).requestLeaderTransfer(2, 1);
@@ -231,7 +234,7 @@ test("a damaged row makes its replica yield, and a command that catches the erro
   });
   await objects.call("a", "copy");
   assert.equal(await objects.call("a", "read"), "a precious text");
-  const info = () => objects.hosts.host(0).getShardInfo(2, { skipStateHash: true });
+  await eventually("the damage is reported", () => info().trouble?.kind === "damaged");
   assert.match(info().trouble?.damage ?? "", /data.mdb: a record does not have its checksum/);
   assert.deepEqual([info().fault, info().isLeader, info().trouble?.servesOn], ["", false, false]);
   assert.throws(() => objects.hosts.host(0).staleRead(2, () => 1), { code: "DL_ERR_SHARD_NOT_READY" });
