@@ -48,7 +48,7 @@ test("a server does not open standard input, which it may share with a shell", a
 test("kv reads a value from standard input without making it non-blocking", () => {
   const program = `${FORBID_STDIN}
     const { readValueArgument } = require(${JSON.stringify(join(ROOT, "dist", "deploy", "cli", "admin", "kv.js"))});
-    process.stdout.write(readValueArgument({ verb: "put", flags: { file: "-" } }));`;
+    process.stdout.write(readValueArgument({ verb: "put", file: "-" }));`;
   assert.equal(execFileSync(process.execPath, ["-e", program], { input: "hello", encoding: "utf8" }), "hello");
 });
 

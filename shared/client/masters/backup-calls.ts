@@ -289,7 +289,7 @@ export class BackupCalls {
   async restoreUploaded(
     uploads: readonly Received.UploadedExport[],
     options: OrderOptions & { readonly consistent: readonly string[]; readonly shardIds: readonly ShardId[] },
-  ) {
+  ): Promise<Received.RestoreShardsReply> {
     MASTER_OPTIONS.restoreUploaded.require("restoreUploaded", options);
     const { consistent, shardIds } = options;
     const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, {
