@@ -319,6 +319,7 @@ export class Engine {
       throw new OpError(this.#closed ? "DL_ERR_CLOSED" : "DL_ERR_SHARD_NOT_FOUND", name, { outcome: "rejected" });
     }
     await this.#locks.run(shardId, async () => {
+      const onClosed = this.capacity.heap.closing(shardId);
       this.#replicas.delete(shardId);
       this.capacity.heap.ended(shardId);
       this.#peers.ended(replica);
@@ -326,7 +327,7 @@ export class Engine {
       this.#deps.sequences.ended(replica, replica.requestCounts.nextSequence);
       this.hosts.track(replica);
       await this.#wal.whenIdle();
-      await this.#unload(replica);
+      await this.#unload(replica, onClosed);
       this.#wal.discard(replica);
       this.#deps.events({ type: "replicaUnloaded", shardId, replicaId: replica.replicaId });
     });
@@ -366,9 +367,9 @@ export class Engine {
    * Closes the replica's state machine and waits for the removal of its old snapshots. Afterwards the replica changes
    * no file, so its directory may be removed, copied or opened again.
    */
-  async #unload(replica: Replica): Promise<void> {
+  async #unload(replica: Replica, onClosed?: () => void): Promise<void> {
     try {
-      await this.#abandoned.close(replica);
+      await this.#abandoned.close(replica, onClosed);
     } finally {
       await replica.snapshotter.pruning;
     }

@@ -135,6 +135,8 @@ export class HeapMonitor {
   readonly #memory: ProcessMemory;
   readonly #caches = new Set<DecodedObjectCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
+  /** The heap use of the replicas that have stopped, and whose state machines are not closed yet. */
+  #closingBytes = 0;
   /** The peers that have reported a full heap, keyed by both host id and address. */
   readonly #fullPeers = new Map<Target, MemoryFullHost & { readonly untilMs: TimeMs }>();
   #collections: TimerHandle | undefined;
@@ -325,12 +327,24 @@ export class HeapMonitor {
 
   // Measurements.
 
+  /**
+   * Keeps a stopping replica's data in the reports until the returned function is called. A state machine that hangs
+   * frees nothing, so the masters must not give its space to another shard.
+   */
+  closing(shardId: ShardId): () => void {
+    const bytes = this.bytesOf(shardId);
+    this.#closingBytes += bytes;
+    return () => {
+      this.#closingBytes -= bytes;
+    };
+  }
+
   /** Returns the heap figures for the reports to the masters; empty if the heap is not known. */
   use(): HeapUse {
     if (this.#heap === undefined) return {};
     const data = this.#sum();
     return {
-      heapLiveBytes: this.#estimate(data),
+      heapLiveBytes: this.#estimate(data) + this.#closingBytes,
       heapLimitBytes: this.limitBytes,
       heapDataBytes: data.bytes,
       heapFull: this.#full !== undefined,

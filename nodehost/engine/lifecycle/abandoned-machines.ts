@@ -28,13 +28,13 @@ export class AbandonedMachines {
    * Closes the replica's state machine, and resolves when it is closed or abandoned. To abandon a state machine means
    * to stop waiting for its running update. A state machine is abandoned only if it is stalled, or if waiting would
    * delay a request of the masters. Otherwise this method waits, because an application that stops a replica itself may
-   * rely on a long update being finished.
+   * rely on a long update being finished. `onClosed` is called when the state machine is really closed.
    */
-  async close(replica: Replica): Promise<void> {
+  async close(replica: Replica, onClosed?: () => void): Promise<void> {
     const { shardId, replicaId, rsm, isStalled, config } = replica;
     const { timers, logger } = this.#env;
     const hangs = isStalled || (config.managed && rsm.backlog > 0);
-    const closed = rsm.close();
+    const closed = rsm.close().finally(onClosed);
     if (!hangs) return closed;
     let timer: TimerHandle | undefined;
     const isOverdue = new Promise<boolean>((resolve) => {

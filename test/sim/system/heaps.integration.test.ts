@@ -101,6 +101,10 @@ test("the new replica of a canceled operation keeps its capacity until it is sto
   assert.equal((await systemRun(130_124)).problem, "");
 });
 
+test("a replica that is slow to stop still counts in its host's heap", async () => {
+  assert.equal((await systemRun(150_107)).problem, "");
+});
+
 test("with unequal heaps and shards, no fault or admin request leads the masters to overfill a host", async () => {
   const faults = ["longCrash", "lostDisk", "drain", "resize", "move", "planner", "killLeaderAtStep", "badBus"] as const;
   let changes = 0;
