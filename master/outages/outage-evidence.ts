@@ -95,8 +95,9 @@ export class OutageEvidence {
   }
 
   #gapsOf(shardId: ShardId, replicaId: ReplicaId, hostId: HostId, host = this.#hosts.get(hostId)): MemberGap[] {
-    const gaps = this.#reports.replicaOn(hostId, shardId, replicaId)?.leaderGaps;
-    if (gaps === undefined || host === undefined) return [];
+    const { leaderGaps: gaps, fault } = this.#reports.replicaOn(hostId, shardId, replicaId) ?? {};
+    // A removed replica has no leader, but it is no member either, even if shard 0 has not recorded that yet.
+    if (gaps === undefined || host === undefined || fault === "removed") return [];
     const { startsMs, heardMs, before } = host;
     const startMs = Math.min(...startsMs);
     return gaps.map((gap) => {

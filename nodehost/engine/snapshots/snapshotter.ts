@@ -50,6 +50,8 @@ export class Snapshotter {
    */
   #installedIndex: Index = 0;
   #saving = false;
+  /** While the record of a new snapshot is being written: its compaction index, which cannot be lowered any more. */
+  #compactingTo: Index = 0;
   #nextAt: Index;
   /** Size of the directory of an on-disk state machine that states no size, at its last snapshot. */
   #directoryBytes = 0;
@@ -369,7 +371,9 @@ export class Snapshotter {
 
   /** Sends a snapshot to a follower that needs compacted entries. */
   send(request: SnapshotSendRequest): void {
-    this.#sender.send(request, this.#newest);
+    // If the entries after the newest snapshot are about to go, its receiver would need another. The core asks again.
+    const isOutdated = (this.#newest?.index ?? 0) < this.#compactingTo;
+    this.#sender.send(request, isOutdated ? undefined : this.#newest);
   }
 
   async #save(options: SnapshotOptions, again: boolean): Promise<Index> {
@@ -393,7 +397,12 @@ export class Snapshotter {
     const oldest = this.#installedIndex + (again ? 0 : 1);
     if (meta.index < oldest) throw new OpError("DL_ERR_NO_SNAPSHOT", "the leader sent a newer one");
     const compactTo = this.#bound(Math.max(0, this.#compactionIndexOf(meta, options)));
-    await this.#record({ snapshot: { meta, reset: false }, compactTo });
+    this.#compactingTo = compactTo;
+    try {
+      await this.#record({ snapshot: { meta, reset: false }, compactTo });
+    } finally {
+      this.#compactingTo = 0;
+    }
     const newestIndex = Math.max(this.#newest?.index ?? 0, this.#installedIndex);
     if (this.#replica.working && (meta.index > newestIndex || (again && meta.index === newestIndex))) {
       this.#newest = meta;
