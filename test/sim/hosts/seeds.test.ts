@@ -17,3 +17,7 @@ test(`${SEEDS} seeded clusters satisfy every invariant and converge`, async () =
   }
   assert.ok(acknowledged > 100 * SEEDS && reads > 50 * SEEDS, `${acknowledged} appends, ${reads} reads`);
 });
+
+test("a compaction that is being recorded does not overtake a snapshot transfer", async () => {
+  assert.deepEqual((await seededRun({ seed: 150_075, sessionClients: 3 })).problems, []);
+});

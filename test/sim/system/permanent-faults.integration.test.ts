@@ -148,3 +148,8 @@ for (const fault of [{ kind: "thinLine", bytesPerSecond: 2_000 }, { kind: "crash
     assert.ok(store.view().history.some(({ state }) => state === "failed"));
   });
 }
+
+test("M29: the gap of a removed replica and one crash prove no outage", async () => {
+  const { problem } = await systemRun(160_141, { isLasting: true, events: LASTING_EVENTS });
+  assert.equal(problem, "");
+});
