@@ -114,7 +114,7 @@ describe("the dashboard and status in every state", { skip: skipWithoutChromium(
     await screens.show(`${dashboard}#/shard/1`, "read-only");
     await screens.each((page) => page.getByText(/^Limits: maxBytes 2.*MB, access read-only$/).waitFor());
     await screens.assertReadable("limited shard");
-    await screens.show(`${dashboard}#/host/${host(0).hostId}`, host(0).raftAddress);
+    await screens.show(`${dashboard}#/host/${host(0).hostId}`, host(0).process.name);
     // As in `df`, the blocks that are reserved for root count neither as used nor as free.
     const { bavail, bfree, blocks } = await statfs(host(0).dataDir);
     const percent = (100 * (blocks - bfree)) / (blocks - bfree + bavail);
@@ -160,7 +160,11 @@ describe("the dashboard and status in every state", { skip: skipWithoutChromium(
     await screens.show(`${dashboard}#/shard/1`, "full");
     await screens.each(async (page) => assert.match(await page.locator(".why").innerText(), /^The shard has reached/));
     for (const shardId of [1, 3, 4])
-      await control.changeShard(shardId, { maxBytes: 0, maxCallsPerSecond: 0, access: "read-write" });
+      await control.changeShard(shardId, {
+        maxBytes: "unlimited",
+        maxCallsPerSecond: "unlimited",
+        access: "read-write",
+      });
     await screens.show(dashboard, "healthy");
     await agree("ok", /^All 8 shards healthy$/);
   });
