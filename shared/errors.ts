@@ -229,7 +229,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_ACCESS_LIMIT: rejected(
     "access to the shard is restricted",
-    "restore a new deployment, or set access to read-write with drumline shard change or drumline keyspace change",
+    "restore a new deployment, or set access to read-write with drumline shard change or keyspace change",
   ),
   DL_ERR_STORAGE_FAILED: unknown(
     "the disk failed or refused access",

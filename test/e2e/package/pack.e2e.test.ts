@@ -128,7 +128,7 @@ test("a page compiles and is bundled without anything of Node, and the package h
   for (const script of [outputFiles[0]?.text ?? "", readFileSync(path.join(target, "dist/browser.min.mjs"), "utf8")]) {
     assert.match(script, /drumline\.1/);
     assert.doesNotMatch(script, /\bBuffer\b|\bprocess\.\w/);
-    assert.ok(gzipSync(script).length < 13_600, `${gzipSync(script).length} bytes`);
+    assert.ok(gzipSync(script).length < 13_500, `${gzipSync(script).length} bytes`);
   }
 });
 
