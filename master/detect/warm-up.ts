@@ -8,6 +8,10 @@ import { SilentMachines } from "./silent-machines.js";
 import type { DetectorTiming } from "./timing.js";
 import type { ActiveHost, TrackedHost } from "./tracked-host.js";
 
+/**
+ * The fraction of the hosts that must have reported, and of the shards that must have a leader, before the warm-up can
+ * end early. It is below 1, so that a few dead hosts or leaderless shards do not delay all repairs.
+ */
 const KNOWN_PART = 0.9;
 const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
 

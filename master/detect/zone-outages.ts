@@ -5,8 +5,11 @@
 import type { OutageMachineCounts } from "./outage-limiter.js";
 import type { DetectorModeReason } from "./types.js";
 
+/** A smaller zone never counts as failed, because its failure cannot be told from the loss of one or two machines. */
 const HOSTS_MIN = 3;
+/** A zone counts as failed when this fraction of its machines is silent. */
 const OUT_PART = 0.55;
+/** If more than this fraction of the other zones' machines is silent too, the failure is not that of one zone. */
 const OTHERS_PART = 0.1;
 
 /** Tracks the failed zones, whose hosts do not count as Down until `zoneHoldMs` has passed. */

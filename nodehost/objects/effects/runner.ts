@@ -78,6 +78,7 @@ const REPORT_BYTES = 100;
  * concurrency limits do not bound the reports, because effects that cannot run are reported without being started.
  */
 const REPORTS_MAX = 4_096;
+/** While the heap is short, a failing effect stores only this much of its error, because the text stays in the heap. */
 const SHORT_ERROR_CHARS = 100;
 const STALE_TASKS = 1_024;
 /**
