@@ -27,6 +27,8 @@ interface HostTimes {
   readonly startsMs: number[];
   /** When it made its last report. */
   heardMs: number;
+  /** Since when its reports have arrived without a break. */
+  heardSinceMs: number;
   /** The last report of its previous start, and the gaps that were open then. Undefined if this master heard none. */
   readonly before: { readonly heardMs: number; readonly openSinceMs: ReadonlyMap<ShardId, number> } | undefined;
 }
@@ -43,6 +45,7 @@ interface MemberGap {
   readonly votes: number | undefined;
   /** When the host last reported the gap. */
   readonly heardMs: number;
+  readonly heardSinceMs: number;
   /** Only for a restarted host: the last report of its previous start. */
   readonly stoppedMs: number | undefined;
 }
@@ -75,10 +78,11 @@ export class OutageEvidence {
     let host = this.#hosts.get(hostId);
     if (host?.incarnation !== nonce) {
       const before = host && { heardMs: host.heardMs, openSinceMs: this.#openGapsOn(hostId, host) };
-      host = { incarnation: nonce, startsMs: [], heardMs: nowMs, before };
+      host = { incarnation: nonce, startsMs: [], heardMs: nowMs, heardSinceMs: nowMs, before };
       this.#hosts.set(hostId, host);
     }
     if (host.startsMs.push(nowMs - uptimeMs) > STARTS_KEPT) host.startsMs.shift();
+    if (nowMs - host.heardMs > this.#heardWithinMs) host.heardSinceMs = nowMs;
     host.heardMs = Math.min(...host.startsMs) + uptimeMs;
     for (const { shardId, leaderGaps } of clusterInfo) {
       if (leaderGaps?.[0]?.toMs !== undefined) this.unexamined.add(shardId);
@@ -98,13 +102,13 @@ export class OutageEvidence {
     const { leaderGaps: gaps, fault } = this.#reports.replicaOn(hostId, shardId, replicaId) ?? {};
     // A removed replica has no leader, but it is no member either, even if shard 0 has not recorded that yet.
     if (gaps === undefined || host === undefined || fault === "removed") return [];
-    const { startsMs, heardMs, before } = host;
+    const { startsMs, heardMs, heardSinceMs, before } = host;
     const startMs = Math.min(...startsMs);
     return gaps.map((gap) => {
       const [fromMs, toMs] = [startMs + gap.fromMs, gap.toMs === undefined ? undefined : startMs + gap.toMs];
       const stoppedMs = gap.fromMs === 0 ? (before?.heardMs ?? NEVER) : undefined;
       const contactMs = stoppedMs === undefined ? fromMs : (before?.openSinceMs.get(shardId) ?? stoppedMs);
-      return { replicaId, contactMs, fromMs, toMs, votes: gap.votes, heardMs, stoppedMs };
+      return { replicaId, contactMs, fromMs, toMs, votes: gap.votes, heardMs, heardSinceMs, stoppedMs };
     });
   }
 
@@ -130,13 +134,15 @@ export class OutageEvidence {
 
   /**
    * A restarted host does not know when it stopped. The beginning is still known if a member that kept running lost its
-   * leader just when the restarted hosts fell silent.
+   * leader just when the restarted hosts fell silent. That member must have kept reporting. Otherwise NATS may have
+   * failed at that moment, and the other hosts only later.
    */
   #isBeginningKnown(membership: Membership, absent: readonly MemberGap[], beganMs: number): boolean {
     const running = absent.filter(({ stoppedMs }) => stoppedMs === undefined);
     if (preventQuorum(membership, running)) return true;
     const heard = absent.filter(({ stoppedMs = beganMs }) => stoppedMs >= beganMs - this.#heardWithinMs);
-    return running.some(({ fromMs }) => fromMs >= beganMs - NOTICE_MS) && preventQuorum(membership, heard);
+    const hasNoticed = (gap: MemberGap): boolean => gap.fromMs >= beganMs - NOTICE_MS && gap.heardSinceMs <= beganMs;
+    return running.some(hasNoticed) && preventQuorum(membership, heard);
   }
 
   /**

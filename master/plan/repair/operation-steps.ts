@@ -278,8 +278,10 @@ function whyEndAfterPromotion(
   const trouble = cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined || !old.live) return trouble;
   // An earlier, canceled operation may have requested the removal of another voter, and that removal may have taken
-  // effect after this operation was opened. The old voter is then no longer surplus.
-  if (old.role === "voter" && facts.voters.length <= facts.shard.spec.voters && !mayRemoveBeforeReplacement(old))
+  // effect after this operation was opened. The old voter is then no longer surplus. A joint pair must lose one of its
+  // members in any case, even if the operator has asked for more voters meanwhile.
+  const isSurplus = facts.voters.length > facts.shard.spec.voters || isInJointPair(facts.membership, old.replicaId);
+  if (old.role === "voter" && !isSurplus && !mayRemoveBeforeReplacement(old))
     return { state: "canceled", note: "the shard no longer has a surplus voter" };
   const added = memberOf(facts, newMember);
   if (added === undefined || added.live) return undefined;

@@ -153,3 +153,13 @@ test("M29: the gap of a removed replica and one crash prove no outage", async ()
   const { problem } = await systemRun(160_141, { isLasting: true, events: LASTING_EVENTS });
   assert.equal(problem, "");
 });
+
+test("M29: a failure of NATS is not taken for the moment at which a restarted host stopped", async () => {
+  const { problem } = await systemRun(170_153, { isLasting: true, events: LASTING_EVENTS });
+  assert.equal(problem, "");
+});
+
+test("M4: a move keeps its new voter if the shard gets more voters during the joint configuration", async () => {
+  const { problem } = await systemRun(170_039, { isLasting: true, events: LASTING_EVENTS });
+  assert.equal(problem, "");
+});
