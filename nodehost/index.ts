@@ -90,6 +90,7 @@ export type { Compression, StateAt } from "./rsm/index.js";
 export type {
   ConcurrentStateMachine,
   ConcurrentStateMachineFactory,
+  KeyFilter,
   LeaderCallOptions,
   LeaderContext,
   MachinePlace,

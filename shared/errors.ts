@@ -89,7 +89,7 @@ export const ERROR_CODES = {
     "read the state to check whether the request took effect, then retry",
   ),
   DL_ERR_SHARD_SEALED: rejected(
-    "the shard is sealed, because a restored shard replaces it",
+    "the shard is sealed, because other shards replace it",
     "call the shard or keyspace by its name; if the name still leads here, see drumline status",
   ),
   DL_ERR_REPLICA_REMOVED: rejected("this replica id was removed from the shard", "use a new replica id"),
@@ -335,7 +335,7 @@ const ERROR_REASONS = [
   "unknownRecordType",
   /** The connection failed in a way that suggests that only one side speaks TLS. */
   "maybeTls",
-  /** The shard was split, and does not forward the request. Other shards of its keyspace now have its objects. */
+  /** The shard was split, and does not forward the request. Other shards of its keyspace now have its keys. */
   "wasSplit",
   /** The call would wait in the queue of its shard for longer than its timeout allows. */
   "overloaded",

@@ -5,7 +5,8 @@ import { Counter } from "prom-client";
 import { type Schema, SqlMachine } from "./machine.js";
 
 const schema: Schema = {
-  // AUTOINCREMENT never reuses an id, so a worker that is late cannot finish another task.
+  // AUTOINCREMENT never reuses an id, so a worker that is late cannot finish another task. After a split, both new
+  // shards continue the same counter, so an id is unique only within its queue.
   tables: `
     CREATE TABLE tasks (
       id INTEGER PRIMARY KEY AUTOINCREMENT, queue TEXT NOT NULL, body TEXT NOT NULL,
@@ -20,6 +21,7 @@ const schema: Schema = {
     expire: "UPDATE tasks SET leased_until = NULL WHERE leased_until <= :now",
   },
   key: "queue",
+  tablesWithKey: ["tasks"],
   // The second release added this command.
   added: { clear: "DELETE FROM tasks WHERE queue = :queue" },
   queries: {

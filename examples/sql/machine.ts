@@ -14,8 +14,10 @@ import { createReadStream } from "node:fs";
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import { backup, DatabaseSync, type StatementSync } from "node:sqlite";
+import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import {
+  type KeyFilter,
   type OnDiskStateMachine,
   OpError,
   type Result,
@@ -50,6 +52,11 @@ export interface Schema {
    * Watches then sleep through the commands of other keys.
    */
   readonly key?: string;
+  /**
+   * The tables whose rows belong to a key, which lets the shard be split. Each needs a column that is named like `key`, and
+   * an index that begins with it. Both new shards get all rows of the other tables.
+   */
+  readonly tablesWithKey?: readonly string[];
 }
 
 /**
@@ -77,11 +84,14 @@ export class SqlMachine implements OnDiskStateMachine {
   readonly #writer = new Connection();
   /** Read-only, because a query that writes would change one replica alone. */
   readonly #reader = new Connection();
+  /** Without `tablesWithKey` there is no such method, so the masters refuse a split. */
+  readonly retain?: (keeps: KeyFilter, signal: AbortSignal) => Promise<void>;
 
   constructor(schema: Schema, directory: string) {
     this.#schema = schema;
     this.#commands = { ...schema.commands, ...schema.added, enable: "INSERT OR IGNORE INTO enabled VALUES (?)" };
     this.#file = path.join(directory, "data.db");
+    if (schema.tablesWithKey !== undefined) this.retain = (keeps, signal) => this.#retain(keeps, signal);
   }
 
   async open(): Promise<number> {
@@ -111,7 +121,7 @@ export class SqlMachine implements OnDiskStateMachine {
       return entries.map((entry) => this.#apply(entry));
     } catch (error) {
       // Drumline closes the machine, which rolls back. After ENOSPC it opens a new one until there is space.
-      throw codeOf(error) === SQLITE_FULL ? Object.assign(Object(error), { code: "ENOSPC" }) : error;
+      throw withDiskFullCode(error);
     }
   }
 
@@ -180,6 +190,37 @@ export class SqlMachine implements OnDiskStateMachine {
     if (value === REFUSED) return [];
     const key = this.keyOfQuery(cmd);
     return key === undefined ? undefined : [key];
+  }
+
+  /** Runs in one transaction, and lets the host's other shards work between the keys. */
+  async #retain(keeps: KeyFilter, signal: AbortSignal): Promise<void> {
+    const { key, tablesWithKey = [] } = this.#schema;
+    let yieldedMs = performance.now();
+    this.#writer.all("BEGIN");
+    try {
+      for (const table of tablesWithKey) {
+        for (const { one = null } of this.#writer.all(
+          `SELECT DISTINCT ${key} AS one FROM ${table} WHERE ${key} NOT NULL`,
+        )) {
+          if (!keeps(one instanceof Uint8Array ? one : String(one)))
+            this.#writer.all(`DELETE FROM ${table} WHERE ${key} = ?`, one);
+          if (performance.now() - yieldedMs < 5) continue;
+          await setImmediate(undefined, { signal });
+          yieldedMs = performance.now();
+        }
+      }
+      this.#writer.all("COMMIT");
+    } catch (error) {
+      if (this.#writer.database.isTransaction) this.#writer.all("ROLLBACK");
+      throw withDiskFullCode(error);
+    }
+  }
+
+  /** The pages in use. The file itself does not shrink when rows are deleted. */
+  getSizeBytes(): number {
+    const sql =
+      "SELECT (page_count - freelist_count) * page_size AS bytes FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
+    return Number(this.#reader.all(sql)[0]?.["bytes"]);
   }
 
   /** SQLite flushes the main file by itself when it moves commits there. */
@@ -260,6 +301,10 @@ function statementsOf({ name, named }: Call, all: Statements): readonly string[]
 /** The primary result code of an error of SQLite. */
 function codeOf(error: unknown): number {
   return Object(error).errcode & 0xff;
+}
+
+function withDiskFullCode(error: unknown): unknown {
+  return codeOf(error) === SQLITE_FULL ? Object.assign(Object(error), { code: "ENOSPC" }) : error;
 }
 
 async function flush(file: string): Promise<void> {

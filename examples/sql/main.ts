@@ -1,6 +1,6 @@
 /**
  * A sharded task queue on replicated SQLite. The example pushes tasks, lets a lease expire, enables the command of a new
- * release, and kills a host while it pushes more tasks. `npm run example sql`
+ * release, splits shards, and kills a host while it pushes more tasks. `npm run example sql`
  */
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -43,6 +43,11 @@ try {
 
   const masters = new MasterClient(deployment.master);
   await masters.waitForKeyspace("tasks", PATIENT);
+  const growing = Promise.all(NAMES.map(fill));
+  await deployment.run("keyspace", "change", "tasks", "--shards", "6", "--wait");
+  await growing;
+  console.log(`after two splits, ${await total()} tasks are on ${keyspace.shardIds.length} shards`);
+
   let seen = (await masters.events()).at(-1)?.sequence ?? 0;
   const [victim = ""] = registry.addressesOf(keyspace.shardOf("queue-0"));
   const pushing = Promise.all(NAMES.map(fill));

@@ -48,7 +48,7 @@ test("only an app of objects is treated as one", async (t) => {
     ["keyspace create jobs --app job --voters 1 --storage disk", /^[12]: .*app job has no objects.*leave out storage/s],
     [
       "keyspace create jobs --app job --voters 1 --shards auto --wait",
-      /^0: .*warning: shards is auto, but app job has no/s,
+      /^0: .*if its state machine has the method retain/s,
     ],
     ["keyspace show jobs", /^0/],
     [`backup create --download ${backup}`, /^0/],

@@ -3,7 +3,6 @@
  * create its shards in the background, so that an interrupted call leaves nothing to clean up.
  */
 
-import { builtinApps } from "../../nodehost/apps/index.js";
 import { MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.js";
 import { firstSlotOfNthEqualRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
@@ -80,7 +79,6 @@ export async function createKeyspace(
   const { env, master, view } = context;
   const isAuto = request.defaulted.includes("shards");
   const spec = specOf(request, view.db, settings);
-  if (isAuto) checkAuto(spec);
   const isChosen = isAuto && request.shardIds.length === 0;
   const shardIds = shardIdsOf(isChosen ? { shards: initialShardCount(view, spec), shardIds: [] } : request);
   const known = view.db.keyspaces.has(spec.name);
@@ -101,9 +99,9 @@ export async function createKeyspace(
     );
   }
   if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
-  if (isAuto && !appHoldsObjects(view.db, spec.app))
-    plan.push(`warning: ${describeUselessAuto(spec.app)}: the keyspace keeps its number of shards`);
-  else if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
+  const condition = appHoldsObjects(view.db, spec.app) ? "" : ", if its state machine has the method retain";
+  if (!known && isAuto)
+    plan.push(`the masters split its shards when they grow, and when there are more hosts${condition}`);
   if (request.dryRun) return { created: false, plan };
   const command = { kind: "createKeyspace", spec, shardIds, ...(isAuto && { isAuto }) } as const;
   await master.store.commit({ ...command, atMs: env.wallClockMs() }).catch((error) => {
@@ -113,15 +111,6 @@ export async function createKeyspace(
   const record = master.store.view().keyspaces.get(spec.name);
   const now = { ...leading, view: master.loop.view() ?? view };
   return { keyspace: record === undefined ? null : shown(now, record), created: !known, plan };
-}
-
-function checkAuto({ app }: ShardSpec): void {
-  // A custom state machine gets only a warning, because its keyspace works with a fixed number of shards.
-  if (builtinApps().some(({ name }) => name === app)) throw invalidArgument(describeUselessAuto(app));
-}
-
-function describeUselessAuto(app: string): string {
-  return `shards is auto, but app ${app} has no objects, and only shards of objects can be split`;
 }
 
 function specOf(request: Received.CreateKeyspaceRequest, db: MasterStateView, settings: ReplicaSettings): ShardSpec {
@@ -422,7 +411,7 @@ async function checkExistingRanges(
     try {
       keys = await master.backups.someKeys(shardId);
     } catch (error) {
-      if (hasErrorReason(error, "wasSplit")) throw invalidArgument(`shard ${shardId} was split, and has no objects`);
+      if (hasErrorReason(error, "wasSplit")) throw invalidArgument(`shard ${shardId} was split, and has no data`);
       if (isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION") return;
       const what = `cannot check that the objects of shard ${shardId} lie in its range (${errorText(error)})`;
       throw new OpError("DL_ERR_SHARD_NOT_READY", `${what}: try again when the shard has a leader`);

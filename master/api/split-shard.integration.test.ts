@@ -159,7 +159,7 @@ longTest("masters that are rebuilt from a backup learn the later splits from the
   assert.deepEqual(new Set(await addAll()), new Set([2]));
 });
 
-test("only a shard of objects in a keyspace can be split", async (t) => {
+test("only a shard of a keyspace can be split", async (t) => {
   const d = await Deployment.open(t, 1);
   const masters = new MasterClient(
     d.members.map(({ apiAddress }) => apiAddress),
@@ -171,9 +171,11 @@ test("only a shard of objects in a keyspace can be split", async (t) => {
   await eventually("a keyspace", () => masters.createKeyspace("main", { app: "kv", shards: 1, voters: 1 }));
   await masters.waitForKeyspace("main", TIMEOUT);
   const alone = await masters.createShard({ app: "kv", voters: 1 });
-  await assert.rejects(masters.splitShard(1), codeIs("DL_ERR_REJECTED", /app kv has no objects/));
-  await assert.rejects(masters.changeKeyspace("main", { shards: 2 }), codeIs("DL_ERR_REJECTED", /has no objects/));
-  await assert.rejects(masters.createKeyspace("b", { app: "kv", shards: "auto" }), /has no objects/);
+  const { plan } = await eventually("a dry run", () => masters.splitShard(1, { dryRun: true }));
+  assert.match(
+    plan.join("\n"),
+    /warning: after the split, a pair is found only by calls that are routed by the pair's own key/,
+  );
   await assert.rejects(masters.splitShard(alone), codeIs("DL_ERR_REJECTED", /belongs to no keyspace/));
   await assert.rejects(masters.splitShard(99), codeIs("DL_ERR_SHARD_NOT_FOUND"));
 });

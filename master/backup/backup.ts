@@ -134,7 +134,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     warnings.push(
       `${pluralize(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
     );
-  // A shard that was retired by a split is saved like any other shard. It has no objects, but clients with outdated
+  // A shard that was retired by a split is saved like any other shard. It has no data, but clients with outdated
   // routes still call it.
   const retired = [...single].filter((shardId) => findSplitThatRetiredShard(db, shardId) !== undefined);
   const exported = [entry];

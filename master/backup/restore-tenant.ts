@@ -67,9 +67,7 @@ function sourceInBackup(backup: StoredBackup, masters: MasterStateView, options:
   const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
   const children = record && findSplitThatRetiredShard(masters, record.shardId)?.children.map(({ shardId }) => shardId);
   if (children !== undefined) {
-    throw invalidArgument(
-      `shard ${shard} was split before the backup, and has no objects: name ${children.join(" or ")}`,
-    );
+    throw invalidArgument(`shard ${shard} was split before the backup, and has no data: name ${children.join(" or ")}`);
   }
   const isLeftOut = record !== undefined && backup.manifest?.only !== undefined && backup.leavesOut(record.shardId);
   if (record !== undefined && !record.tombstone && !isLeftOut) return restoreSourceOfShard(record);

@@ -273,9 +273,7 @@ export function shardStateWithReason(leading: LeadingMasterState, shard: ShardRe
   const replacement = findReplacementThatSealed(view.db, shard.shardId);
   const label = view.crowded?.get(shard.shardId)?.label;
   const isLost = children.length > 0 && state === "unavailable" && status?.health === "quorumLost";
-  const wayOut = isLost
-    ? `it has no objects, so if its hosts are lost, run drumline shard delete ${shard.shardId}`
-    : "";
+  const wayOut = isLost ? `it has no data, so if its hosts are lost, run drumline shard delete ${shard.shardId}` : "";
   const parts = [
     children.length > 0 && `retired: split into shards ${children.join(" and ")}`,
     replacement && `sealed: ${describeTenant(replacement)} was restored from a backup, and this is its old data`,

@@ -6,12 +6,12 @@ import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { HostLoad, NodeHostInfo } from "../../shared/types/host-report.js";
 import { HOST_REQUEST_PROTOCOL_LEVEL } from "../../shared/types/host-request.js";
-import type { TimeMs } from "../../shared/types/ids.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/replica-report.js";
 import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/observing/info.js";
 import type { NodeHostOptions } from "../api/options/options.js";
-import type { ObjectShardSplitter } from "../api/transfers/split-children.js";
+import type { LocalSplit } from "../api/transfers/split-children.js";
 import type { DiskSpaceMeter } from "./disk-space-meter.js";
 import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoadMeter } from "./shard-loads.js";
@@ -32,8 +32,8 @@ function withLoad(row: ClusterInfo, loads: Pick<ShardLoadMeter, "of">): ClusterI
   return { ...row, progress, load };
 }
 
-function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
-  const split = row.fault === "" ? objects?.splits?.splitOf(row.shardId) : undefined;
+function withSplit(row: ClusterInfo, host: ReportedHost): ClusterInfo {
+  const split = row.fault === "" ? host.splitOf(row.shardId) : undefined;
   if (split === undefined) return row;
   const { sealedIndex: _, ...reported } = split;
   return { split: reported, ...row };
@@ -49,10 +49,10 @@ function labelsAndReservationOf({ options }: ReportedHost): Pick<NodeHostInfo, "
 /** The part of a host that its report needs. */
 interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels" | "reserved">;
-  readonly objects?: { readonly splits?: ObjectShardSplitter } | undefined;
   readonly capacity: { readonly heap: { use(): Partial<HostLoad> } };
   readonly slicer: Pick<TimeSlicer, "calls">;
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
+  splitOf(shardId: ShardId): LocalSplit | undefined;
 }
 
 /** The meters and values, besides the host itself, from which a host's report is built. */

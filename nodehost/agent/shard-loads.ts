@@ -54,7 +54,8 @@ const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 /** The parts of a replica from which its load and size are measured. */
 export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
   readonly raft: Pick<Replica["raft"], "role" | "commit">;
-  readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine">;
+  readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine"> &
+    Partial<Pick<Replica["rsm"], "seal">>;
   readonly snapshotter: Pick<Replica["snapshotter"], "newest" | "logBytes">;
   readonly limiter?: { isFull(): boolean } | undefined;
 };
@@ -159,7 +160,11 @@ export class ShardLoadMeter {
     const { rsm, snapshotter } = replica;
     const bytes = statedSizeOf(rsm.machine);
     if (bytes !== undefined) return bytes;
-    return rsm.onDisk ? this.#options.sizes.of(replica) : (snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes);
+    if (rsm.onDisk) return this.#options.sizes.of(replica);
+    const { newest } = snapshotter;
+    if (newest === undefined) return rsm.enqueuedBytes;
+    // The first snapshot of a split's child also has the keys of its sibling. That size would cause the next split.
+    return newest.index === rsm.seal?.split?.index ? Math.ceil(newest.sizeBytes / 2) : newest.sizeBytes;
   }
 }
 

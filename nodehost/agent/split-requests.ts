@@ -12,7 +12,7 @@ import type { HostAction } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { NewChild } from "../../shared/types/split.js";
 import type { HostCalls } from "../api/host-calls.js";
-import type { App } from "../rsm/index.js";
+import type { App, SplitStep } from "../rsm/index.js";
 
 type Of<Kind> = Extract<HostAction, { readonly kind: Kind }>;
 
@@ -40,17 +40,31 @@ export async function runSplitPhaseRequest(
   shardId: ShardId,
   action: Of<"freeze" | "thaw" | "retire">,
 ) {
-  const objects = objectsOf(on);
   const { splitId } = action;
-  if (action.kind === "thaw")
-    return void (await objects.call(encodeShardOperationCall(shardId, "thaw", { splitId }), STEP));
+  if (action.kind === "thaw") return await step(on, shardId, { kind: "thaw", splitId, children: [] });
   if (action.kind === "freeze") await untilNoBacklog(on, shardId);
   // Freeze before a "retire" too, although the shard was frozen earlier in the split. The shard may have been recovered
   // from a lost quorum after the masters published the split, and may have lost its freeze command in that recovery.
-  await objects.call(encodeShardOperationCall(shardId, "freeze", { splitId }), STEP);
+  await step(on, shardId, { kind: "freeze", splitId, children: [] });
   await untilSealed(on, shardId, splitId);
-  if (action.kind !== "retire") return;
-  await objects.call(encodeShardOperationCall(shardId, "retire", { splitId, children: action.children }), STEP);
+  if (action.kind === "retire") await step(on, shardId, action);
+}
+
+/** Objects have their own entries for the steps. The replica layer carries them out for all other state machines. */
+async function step(
+  { host }: SplitRequestContext,
+  shardId: ShardId,
+  { kind, splitId, children }: SplitStep,
+): Promise<void> {
+  const split = host.splitOf(shardId);
+  if (split === undefined)
+    throw new OpError("DL_ERR_SHARD_NOT_READY", `no replica of shard ${shardId} can be split here`);
+  if (split.machine !== undefined) await host.stepSplit(shardId, { kind, splitId, children }, STEP);
+  else
+    await host.objects?.call(
+      encodeShardOperationCall(shardId, kind, kind === "retire" ? { splitId, children } : { splitId }),
+      STEP,
+    );
 }
 
 /**
@@ -59,10 +73,9 @@ export async function runSplitPhaseRequest(
  */
 export async function createSplitChildReplicas(on: SplitRequestContext, action: Of<"createChildren">): Promise<void> {
   const { host } = on;
-  const children = action.children.filter(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId));
-  if (children.length > 0) {
+  if (action.children.some(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId))) {
     await untilSealed(on, action.parentShardId, action.splitId);
-    await host.storeChildren(objectsOf(on), { ...action, children });
+    await host.storeChildren(action);
   }
   await Promise.all(action.children.map((child) => start(on, child)));
 }
@@ -86,9 +99,9 @@ async function start(on: SplitRequestContext, { shardId, replicaId, leadsFirst }
  * abort the split.
  */
 async function untilNoBacklog(on: SplitRequestContext, shardId: ShardId): Promise<void> {
-  const { splitOf, backlogOf } = objectsOf(on);
-  if (await until(on, () => splitOf(shardId)?.phase !== "open" || backlogOf(shardId) === undefined)) return;
-  throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlogOf(shardId)}`);
+  const backlog = () => on.host.objects?.splits?.backlogOf(shardId);
+  if (await until(on, () => on.host.splitOf(shardId)?.phase !== "open" || backlog() === undefined)) return;
+  throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlog()}`);
 }
 
 /**
@@ -97,7 +110,7 @@ async function untilNoBacklog(on: SplitRequestContext, shardId: ShardId): Promis
  */
 async function untilSealed(on: SplitRequestContext, shardId: ShardId, splitId: number): Promise<void> {
   const isReached = await until(on, () => {
-    const split = objectsOf(on).splitOf(shardId);
+    const split = on.host.splitOf(shardId);
     return (
       split !== undefined && (split.splitId > splitId || (split.splitId === splitId && split.phase !== "draining"))
     );
@@ -112,9 +125,4 @@ async function until({ env }: SplitRequestContext, isReached: () => boolean): Pr
     await pause(env.timers, backoffMs(POLL_MS, POLL_MS_MAX, tries));
   }
   return true;
-}
-
-function objectsOf({ host: { objects } }: SplitRequestContext) {
-  if (objects?.splits === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
-  return { ...objects.splits, call: objects.call.bind(objects) };
 }

@@ -64,7 +64,7 @@ import type {
   StateAt,
   StateMachineFactory,
 } from "../rsm/index.js";
-import { copyIfBytes } from "../rsm/index.js";
+import { copyIfBytes, encodeSplitStep, type SplitStep } from "../rsm/index.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./events/event-hub.js";
 import {
   collectNodeHostState,
@@ -120,6 +120,8 @@ import {
 import { SnapshotUploads } from "./transfers/snapshot-uploads.js";
 import {
   type CreateChildReplicasRequest,
+  type LocalSplit,
+  machineSplitOf,
   type ObjectShardSplitter,
   storeChildReplicas,
 } from "./transfers/split-children.js";
@@ -956,9 +958,22 @@ export abstract class HostCalls {
     replica.ready();
   }
 
+  /** The local replica's phase in a split. Undefined if none runs here, or if it cannot be split. @internal */
+  splitOf(shardId: ShardId): LocalSplit | undefined {
+    const replica = this.parts.engine.replica(shardId);
+    return (
+      replica && (this.#objects?.splits?.splitOf(shardId) ?? machineSplitOf(replica, this.featureLevelOf(shardId)))
+    );
+  }
+
+  /** Appends a step of a split to the shard of a custom or key-value state machine. @internal */
+  async stepSplit(shardId: ShardId, step: SplitStep, options: CallOptions): Promise<void> {
+    await awaitRequestCompletion(this.calls.barrier(shardId, options, encodeSplitStep(step)));
+  }
+
   /** Stores the local replicas of the new shards of a split, without starting them. @internal */
-  storeChildren(objects: ObjectShardSplitter, request: CreateChildReplicasRequest): Promise<void> {
-    return storeChildReplicas(this.parts, objects, request);
+  storeChildren(request: CreateChildReplicasRequest): Promise<void> {
+    return storeChildReplicas(this.parts, this, request);
   }
 
   /** @internal Returns the applied index of the local replica. Throws DL_ERR_SHARD_NOT_FOUND. */

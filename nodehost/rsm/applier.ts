@@ -6,7 +6,7 @@
  * Invariants:
  * - The sink gets results in log order, after `applied` covers them, and only for entries proposed by this incarnation
  *   of this replica.
- * - No command after a seal (seal.ts) reaches the state machine or the sessions.
+ * - No command after a seal (seal.ts), or during a split (split.ts), reaches the state machine or changes the sessions.
  * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are passed to `partialUpdate`
  *   again.
  * - After an exception, an invalid result or a wrong block checksum, the MachineFailure is permanent and nothing more
@@ -27,6 +27,7 @@ import { HASH_IN_STEPS, type StepHashingStateMachine } from "../../shared/schedu
 import type { ComputationPriority } from "../../shared/scheduling/time-slicer.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
+import { SERIES_ID_CLOSE_SESSION } from "../../shared/types/session.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { isCorruptionError } from "./corruption.js";
 import { isDiskFullError } from "./disk-full.js";
@@ -35,8 +36,8 @@ import { hashText } from "./hash.js";
 import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
 import { batchResultsProblem, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
-import { type SealState, sealStateAfter, UNSEALED } from "./seal.js";
-import { SessionTable } from "./session-table.js";
+import { isClosed, type SealState, sealStateAfter, UNSEALED } from "./seal.js";
+import { type SessionEntryVerdict, SessionTable } from "./session-table.js";
 import { SkippedEntries } from "./skipped-entries.js";
 import { isStateHashEntry, StateHashHistory } from "./state-checks.js";
 import { ON_SEALED, type Result, type SmEntry, type StateMachine } from "./state-machine.js";
@@ -51,6 +52,18 @@ const PREFETCH_BYTES_MAX = 128 * 1024;
 const COST_WEIGHT = 0.3;
 type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
 
+/** The manager of an `Applier`. */
+interface ApplierOwner {
+  /**
+   * Called when an update finds damaged data. If it returns true, the state machine is only halted: it applies no more
+   * entries, but its replica still stores entries and votes. If it returns false, the state machine fails permanently
+   * (MachineFailure).
+   */
+  halts(damage: OpError): boolean;
+  /** Called before `applied` covers the entry that has retired the shard. */
+  retire(seal: SealState): void;
+}
+
 /** Applies the committed entries of one replica to its state machine, membership and client sessions. */
 export class Applier {
   /** Client sessions at `applied`, except while an update is in flight. */
@@ -64,9 +77,9 @@ export class Applier {
   lacksRoom = false;
   /** True if an update has found damaged data. The state machine's memory may then hold part of a batch. */
   isHalted = false;
-  /** Whether the shard is sealed or on standby at `applied`. */
+  /** Whether the shard is sealed, on standby or in a split at `applied`. */
   seal: SealState = UNSEALED;
-  readonly #halts: (damage: OpError) => boolean;
+  readonly #owner: ApplierOwner;
   readonly #options: RsmOptions;
   readonly #queue: ApplyQueue;
   #applied: Index = 0;
@@ -82,15 +95,10 @@ export class Applier {
   /** Estimated cost of one entry, used to shorten batches that would exceed the time budget. */
   #entryCostMs = 0;
 
-  /**
-   * `halts` is called when an update finds damaged data. If it returns true, the state machine is only halted: it
-   * applies no more entries, but its replica still stores entries and votes. If it returns false, the state machine
-   * fails permanently (MachineFailure).
-   */
-  constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
-    this.#halts = halts;
+  constructor(options: RsmOptions, owner: ApplierOwner) {
+    this.#owner = owner;
     this.#options = options;
-    this.watchedKeys = new WatchedKeys(options.machine.machine, options.sink);
+    this.watchedKeys = new WatchedKeys(options);
     this.#queue = new ApplyQueue(options.crc32);
     this.#membership = options.membership;
     this.disk = options.machine.kind === "onDisk" ? new DiskProgress() : undefined;
@@ -152,12 +160,13 @@ export class Applier {
   }
 
   #setSeal(seal: SealState): void {
-    const isNewlySealed = seal.sealedAt !== 0 && this.seal.sealedAt === 0;
+    const before = this.seal;
+    if (seal === before) return;
     this.seal = seal;
-    if (!isNewlySealed) return;
+    if (seal.split?.phase === "retired") this.#owner.retire(seal);
     const { machine: owned, sink } = this.#options;
-    sink.onSealed?.();
-    if (owned.kind !== "memory") owned.machine[ON_SEALED]?.();
+    sink.onSealChanged?.();
+    if (seal.sealedAt !== 0 && before.sealedAt === 0 && owned.kind !== "memory") owned.machine[ON_SEALED]?.();
   }
 
   /**
@@ -165,7 +174,7 @@ export class Applier {
    * Returns true if the state machine was halted.
    */
   haltsFor(error: unknown): boolean {
-    if (this.disk === undefined || !isCorruptionError(error) || !this.#halts(error)) return false;
+    if (this.disk === undefined || !isCorruptionError(error) || !this.#owner.halts(error)) return false;
     this.isHalted = true;
     return true;
   }
@@ -201,29 +210,37 @@ export class Applier {
   }
 
   #applyCommand(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
-    if (this.seal.sealedAt !== 0) return void this.#rejectAfterSeal(entry);
+    if (isClosed(this.seal)) return void this.#skipCommand(entry, this.#verdictWhileClosed(entry));
     const prefetch = this.disk && this.#prefetch(entry);
     if (prefetch !== undefined) return prefetch;
     if (entry.session === undefined) return this.#updateUnlessApplied(entry, deadline);
     const verdict = this.sessions.begin(entry.session, entry.index);
     if (verdict.kind === "apply") return this.#updateUnlessApplied(entry, deadline);
-    if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
-    this.#queue.take();
-    this.skipped.add(entry.index);
-    this.#advance(entry);
-    if (this.#isOwn(entry)) {
-      const { sink } = this.#options;
-      if (verdict.kind === "answered") sink.onResult(entry.key.sequence, entry.index, verdict.result);
-      else sink.onRejected(entry.key.sequence, entry.index, verdict.code);
-    }
-    return undefined;
+    return void this.#skipCommand(entry, verdict);
   }
 
-  #rejectAfterSeal(entry: Entry): void {
+  /** The parent of a split still answers the retries of what it has applied. Once it is retired, its sessions may expire. */
+  #verdictWhileClosed({ session, index }: Entry): SessionEntryVerdict | undefined {
+    if (session === undefined || this.seal.sealedAt !== 0) return undefined;
+    const isClosing = session.seriesId === SERIES_ID_CLOSE_SESSION && this.seal.split?.phase === "retired";
+    return isClosing ? this.sessions.begin(session, index) : this.sessions.knownVerdict(session);
+  }
+
+  /** Advances past a command that the state machine does not get. Without a verdict, the reason is that the shard is closed. */
+  #skipCommand(entry: Entry, verdict: SessionEntryVerdict | undefined): void {
     if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
     this.#queue.take();
+    if (this.seal.sealedAt === 0) this.skipped.add(entry.index);
     this.#advance(entry);
-    if (this.#isOwn(entry)) this.#options.sink.onRejected(entry.key.sequence, entry.index, "DL_ERR_SHARD_SEALED");
+    if (!this.#isOwn(entry)) return;
+    const { sink } = this.#options;
+    if (verdict?.kind === "answered") sink.onResult(entry.key.sequence, entry.index, verdict.result);
+    else
+      sink.onRejected(
+        entry.key.sequence,
+        entry.index,
+        verdict?.kind === "refused" ? verdict.code : "DL_ERR_SHARD_SEALED",
+      );
   }
 
   /**

@@ -127,10 +127,10 @@ async function check(disk: SimDisk, record: LogRecord, where: string): Promise<v
   const { snapshot, last } = record;
   const again = await opened(disk, snapshot, last);
   const held = again.machine.index;
-  const least = snapshot === undefined ? 0 : (await again.store.describe(snapshot))?.machineIndex;
+  const least = snapshot === undefined ? 0 : (await again.store.header(snapshot)).disk?.machineIndex;
   assert.ok(held >= (least ?? 0) && held <= last, `${where}: opened at ${held} of ${last}`);
   assert.equal(again.machine.lookup(), stateAt(held), where);
-  if (snapshot !== undefined) assert.equal((await again.store.describe(snapshot))?.shrunk, true, where);
+  if (snapshot !== undefined) assert.equal((await again.store.header(snapshot)).disk?.shrunk, true, where);
   const recorded = new Map(snapshot === undefined ? [] : [["7-1", snapshot]]);
   await again.store.removeOrphans(recorded);
   // Entries of the log behind the snapshot, and some new ones. Entry 61 is the no-op.

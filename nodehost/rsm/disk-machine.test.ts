@@ -98,7 +98,7 @@ test("a snapshot is a small record, written after a sync that covers its index",
   gate.open();
   const meta = await saving;
   assert.equal(meta.index, 6);
-  assert.deepEqual(await store.describe(meta), { machineIndex: 5, shrunk: true });
+  assert.deepEqual((await store.header(meta)).disk, { machineIndex: 5, shrunk: true });
   assert.equal(await textOf(store.load(meta)), "");
   assert.ok(meta.sizeBytes < 400, `${meta.sizeBytes} bytes`);
   await assert.rejects(

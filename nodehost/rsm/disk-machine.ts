@@ -12,19 +12,20 @@ import type { Index } from "../../shared/types/ids.js";
 import { checkStateMachineOpenIndex, type DiskProgress } from "./disk-progress.js";
 import type { GuardedSource } from "./guarded-source.js";
 import { openResultProblem } from "./results.js";
-import type { OnDiskSnapshotInfo } from "./snapshot-format.js";
+import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import type { OnDiskStateMachine } from "./state-machine.js";
-import type { LogStateAtStart, SnapshotStore } from "./types.js";
+import type { SnapshotStore } from "./types.js";
 
 /** Opens, syncs and recovers an on-disk state machine. */
 export class DiskMachine {
-  readonly #machine: OnDiskStateMachine;
+  /** It is replaced when a split retires the shard. */
+  machine: OnDiskStateMachine;
   readonly #progress: DiskProgress;
   readonly #store: SnapshotStore;
   #syncing: Promise<void> | undefined;
 
   constructor(machine: OnDiskStateMachine, progress: DiskProgress, store: SnapshotStore) {
-    this.#machine = machine;
+    this.machine = machine;
     this.#progress = progress;
     this.#store = store;
   }
@@ -33,14 +34,11 @@ export class DiskMachine {
    * Opens the state machine. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_APP_INVALID, or the state
    * machine's own error.
    */
-  async open(found: LogStateAtStart, signal: AbortSignal): Promise<void> {
-    const { snapshot, last } = found;
-    const described = snapshot === undefined ? undefined : await this.#describe(snapshot);
-    const index = await this.#machine.open(signal);
+  async open(last: Index, snapshot: SnapshotHeader | undefined, signal: AbortSignal): Promise<void> {
+    const recorded = snapshot && { ...diskInfoOf(snapshot), index: snapshot.index };
+    const index = await this.machine.open(signal);
     const problem = openResultProblem(index);
     if (problem !== undefined) throw new OpError("DL_ERR_APP_INVALID", problem);
-    const recorded =
-      snapshot === undefined || described === undefined ? undefined : { ...described, index: snapshot.index };
     checkStateMachineOpenIndex(index, { last, snapshot: recorded });
     this.#progress.opened(index);
   }
@@ -68,13 +66,13 @@ export class DiskMachine {
    * remove the snapshot's payload. `source` is the snapshot's payload and is always read to its end, to verify its
    * checksums.
    */
-  async recover(meta: SnapshotMeta, source: GuardedSource, signal: AbortSignal): Promise<void> {
-    const { machineIndex, shrunk } = await this.#describe(meta);
+  async recover(meta: SnapshotHeader, source: GuardedSource, signal: AbortSignal): Promise<void> {
+    const { machineIndex, shrunk } = diskInfoOf(meta);
     if (machineIndex > this.#progress.machineIndex) {
       if (shrunk) throw new OpError("DL_ERR_MACHINE_BEHIND", `snapshot ${meta.index} holds no state`);
-      await this.#machine.recoverFromSnapshot(source, signal);
+      await this.machine.recoverFromSnapshot(source, signal);
       await source.finish();
-      await this.#machine.sync();
+      await this.machine.sync();
       this.#progress.opened(machineIndex);
       return;
     }
@@ -92,15 +90,14 @@ export class DiskMachine {
     await this.#store.shrink(meta).catch(() => {});
   }
 
-  async #describe(meta: SnapshotMeta): Promise<OnDiskSnapshotInfo> {
-    const described = await this.#store.describe(meta);
-    if (described !== undefined) return described;
-    throw new OpError("DL_ERR_LOGDB_CORRUPT", `snapshot ${meta.index} is not of an on-disk machine`);
-  }
-
   async #syncOnce(): Promise<void> {
     const at: Index = this.#progress.machineIndex;
-    await this.#machine.sync();
+    await this.machine.sync();
     this.#progress.synced(at);
   }
+}
+
+function diskInfoOf({ disk, index }: SnapshotHeader): OnDiskSnapshotInfo {
+  if (disk !== undefined) return disk;
+  throw new OpError("DL_ERR_LOGDB_CORRUPT", `snapshot ${index} is not of an on-disk machine`);
 }

@@ -6,16 +6,28 @@ export { checkStateMachineMethods, createAppStateMachine, missingStateMachineMet
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, witnessRoleChangeRefusal } from "./members.js";
 export { batchResultsProblem, copyIfBytes, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
+export { retainSlots, type SlotFilter } from "./retain.js";
 export { Rsm } from "./rsm.js";
-export { ACTIVATE_COMMAND, SEAL_COMMAND, type SealState, shardSealedError } from "./seal.js";
+export {
+  ACTIVATE_COMMAND,
+  isClosed,
+  SEAL_COMMAND,
+  type SealState,
+  shardClosedError,
+  shardSealedError,
+  UNSEALED,
+} from "./seal.js";
 export { compress, decompressedEntriesOf, isCompression, uncompress } from "./snappy.js";
+export type { SnapshotHeader } from "./snapshot-format.js";
 export { SnapshotReader } from "./snapshot-reader.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
+export { encodeSplitStep, type InheritedSlots, NEVER_SPLIT, type SplitState, type SplitStep } from "./split.js";
 export { STATE_HASH_COMMAND, type StateAt } from "./state-checks.js";
 export type {
   App,
   ConcurrentStateMachine,
   ConcurrentStateMachineFactory,
+  KeyFilter,
   LeaderCallOptions,
   LeaderContext,
   MachinePlace,

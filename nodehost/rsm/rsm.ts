@@ -30,7 +30,9 @@ import { GuardedSource } from "./guarded-source.js";
 import { callStateMachineAndReportErrors } from "./machine-errors.js";
 import { type ReplicaJob, ReplicaJobs } from "./replica-jobs.js";
 import { copyIfBytes, stateHashResultProblem } from "./results.js";
-import { type SealState, UNSEALED } from "./seal.js";
+import { retainSlots } from "./retain.js";
+import { createRetiredMachine } from "./retired-machine.js";
+import { type SealState, shardClosedError, UNSEALED } from "./seal.js";
 import type { SessionIdleTracker } from "./session-table.js";
 import type { SkippedEntries } from "./skipped-entries.js";
 import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
@@ -49,6 +51,7 @@ import {
   type RsmOptions,
   type SnapshotStore,
   type SnapshotStream,
+  type StateMachineWithKind,
 } from "./types.js";
 
 const DISK_FULL_RETRY_MS = 1_000;
@@ -68,7 +71,9 @@ export class Rsm implements ReplicaStateMachine {
   enqueuedBytes = 0;
   queries = 0;
   damage: StateMachineCorruption | undefined;
-  readonly #options: RsmOptions;
+  retirement: Promise<void> | undefined;
+  /** The applier shares this object, and so sees when `retire` replaces the state machine. */
+  readonly #options: RsmOptions & { machine: StateMachineWithKind };
   readonly #applier: Applier;
   readonly #disk: DiskMachine | undefined;
   readonly #jobs = new ReplicaJobs();
@@ -86,12 +91,7 @@ export class Rsm implements ReplicaStateMachine {
 
   constructor(options: RsmOptions) {
     this.#options = options;
-    this.#applier = new Applier(options, (error) => {
-      this.noteDamage(error);
-      // Returning true only halts the state machine, so that the replica still votes and the other voters keep their
-      // quorum. Without other voters, return false: the replica is then fenced, so that its callers get a clear error.
-      return this.#hasOtherVoter();
-    });
+    this.#applier = new Applier(options, this);
     const { machine: owned, store } = options;
     const { disk } = this.#applier;
     if (owned.kind === "onDisk" && disk !== undefined) this.#disk = new DiskMachine(owned.machine, disk, store);
@@ -157,7 +157,8 @@ export class Rsm implements ReplicaStateMachine {
 
   async start(found: LogStateAtStart, signal: AbortSignal): Promise<void> {
     try {
-      await this.#call("open", () => this.#disk?.open(found, signal), signal);
+      const header = found.snapshot && this.#disk && (await this.#headerOf(found.snapshot));
+      await this.#call("open", () => this.#disk?.open(found.last, header, signal), signal);
     } catch (error) {
       if (await isDiskFullError(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       const what = `the machine cannot be opened: ${errorText(error)}`;
@@ -181,6 +182,38 @@ export class Rsm implements ReplicaStateMachine {
     this.damage = new StateMachineCorruption(error, this.#hasOtherVoter());
     this.#options.sink.onDamaged?.();
     return this.damage;
+  }
+
+  /** Called by the applier. */
+  halts(error: OpError): boolean {
+    this.noteDamage(error);
+    // Returning true only halts the state machine, so that the replica still votes and the other voters keep their
+    // quorum. Without other voters, return false: the replica is then fenced, so that its callers get a clear error.
+    return this.#hasOtherVoter();
+  }
+
+  /**
+   * Replaces the state machine of a retired shard by an empty one, and closes it when its jobs have ended. Its files must
+   * stay until a snapshot records the retirement, because a restart would replay older entries.
+   */
+  retire(seal: SealState, machineIndex = 0): void {
+    if (this.retirement !== undefined) return;
+    const { machine: old, shardId } = this.#options;
+    const empty = createRetiredMachine(old.kind, machineIndex, shardClosedError(shardId, seal));
+    this.#options.machine = empty;
+    if (this.#disk !== undefined && empty.kind === "onDisk") this.#disk.machine = empty.machine;
+    const jobs = [this.#saving?.abort(), this.#streaming?.abort(), this.#verifying?.abort(), this.#disk?.settled()];
+    // The error does not matter, because the data is not needed any more.
+    this.retirement = Promise.all(jobs)
+      .then(() => old.machine.close())
+      .catch(() => {});
+  }
+
+  /** Reads the header of a snapshot that is about to be restored. A retired shard needs no state machine for that. */
+  async #headerOf(meta: SnapshotMeta): Promise<SnapshotHeader> {
+    const header = await this.#options.store.header(meta);
+    if (header.seal?.split?.phase === "retired") this.retire(header.seal, header.disk?.machineIndex);
+    return header;
   }
 
   async verifyData(signal: AbortSignal): Promise<void> {
@@ -376,6 +409,7 @@ export class Rsm implements ReplicaStateMachine {
     await this.#jobs.abortAll();
     await this.#settled();
     await this.#disk?.settled();
+    if (this.retirement !== undefined) await this.retirement;
     await this.#call("close", () => this.#options.machine.machine.close());
   }
 
@@ -404,7 +438,8 @@ export class Rsm implements ReplicaStateMachine {
       const sessions = this.#applier.sessions.encode();
       // The last entry of a session is followed by a skipped entry that closes or evicts the session. So a shard with
       // neither sessions nor skipped entries has no session entries in its log, and needs no record.
-      const skipped = sessions.length === 0 && this.skipped.isEmpty ? undefined : this.skipped.encode();
+      const mayHaveSkipped = sessions.length > 0 || !this.skipped.isEmpty || this.seal.split !== undefined;
+      const skipped = mayHaveSkipped ? this.skipped.encode() : undefined;
       let stored: SnapshotMeta;
       if (owned.kind === "memory") {
         const save: SaveCall = (sink, files) =>
@@ -474,7 +509,9 @@ export class Rsm implements ReplicaStateMachine {
    */
   #sliced(sink: SnapshotSink, priority: ComputationPriority): SnapshotSink {
     const { slicer } = this.#options;
-    return { write: (bytes) => sink.write(bytes).then(() => slicer?.nextStep(priority)) };
+    // The calls of a frozen shard wait for its snapshot, from which the children of its split are made.
+    const nextStep = () => slicer?.nextStep(this.seal.split?.phase === "sealed" ? "urgent" : priority);
+    return { write: (bytes) => sink.write(bytes).then(nextStep) };
   }
 
   async #syncDisk(): Promise<void> {
@@ -582,30 +619,43 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal, pace: RsmOptions["pace"]): Promise<SealState> {
+    signal.throwIfAborted();
+    const header = await this.#headerOf(meta);
     const { machine: owned, store, slicer } = this.#options;
     let sessions: Uint8Array = new Uint8Array(0);
     const onSessions = (area: Uint8Array): void => {
       sessions = area;
     };
-    let seal = UNSEALED;
-    const stored = store.load(meta, onSessions, (header) => {
-      seal = header.seal ?? UNSEALED;
-    });
+    const stored = store.load(meta, onSessions);
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
     // The restore has urgent priority, because the shard lacks this replica until the restore ends.
     const source = new GuardedSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
     try {
       signal.throwIfAborted();
-      if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);
-      else await owned.machine.recoverFromSnapshot(source, signal, await store.files(meta));
+      if (owned.kind === "onDisk") await this.#disk?.recover(header, source, signal);
+      else await owned.machine.recoverFromSnapshot(source, signal, header.hasFiles ? await store.files(meta) : []);
       signal.throwIfAborted();
       await source.finish();
     } catch (error) {
       throw source.error ?? error;
     }
+    await this.#retain(header, signal);
     this.#applier.sessions.restore(sessions);
-    return seal;
+    return header.seal ?? UNSEALED;
+  }
+
+  /**
+   * The first snapshot of a split's child has the whole state of the parent, so each restore of it drops the keys of the
+   * sibling. An on-disk state machine has durably done so if the snapshot is shrunk, or if it has applied later commands.
+   */
+  async #retain({ seal, disk, index }: SnapshotHeader, signal: AbortSignal): Promise<void> {
+    const { kind, machine } = this.#options.machine;
+    const slots = seal?.split?.slots;
+    if (slots === undefined || disk?.shrunk === true || this.held > index) return;
+    const nextStep = () => this.#options.slicer?.nextStep("urgent");
+    await this.#call("retain", () => retainSlots(machine, slots, signal, nextStep), signal);
+    if (kind === "onDisk") await machine.sync();
   }
 
   #throwFailure(): void {

@@ -166,8 +166,14 @@ export class SessionTable implements SessionIdleTracker {
     this.#touch(session);
     this.#respond(session, respondedTo);
     if (seriesId <= session.respondedTo) return refused("DL_ERR_SESSION_STALE");
-    if (!session.results.has(seriesId)) return APPLY;
-    const known = session.results.get(seriesId);
+    return (session.results.has(seriesId) && this.knownVerdict(entry)) || APPLY;
+  }
+
+  /** The verdict for a retry of an applied proposal. Undefined for any other entry. Changes nothing. */
+  knownVerdict({ clientId, seriesId }: EntrySession): SessionEntryVerdict | undefined {
+    const results = this.#sessions.get(clientId)?.results;
+    if (results?.has(seriesId) !== true) return undefined;
+    const known = results.get(seriesId);
     return known === undefined ? refused("DL_ERR_SESSION_RESULT_LOST") : answered(copyOf(known));
   }
 

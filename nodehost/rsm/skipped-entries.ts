@@ -1,6 +1,6 @@
 /**
  * Remembers which entries of client sessions the state machine never got: retries, proposals that their session
- * refused, and the entries that open and close sessions. A log reader cannot tell that from the log, because it depends
+ * refused, and the entries that open and close sessions. It also has the commands that a split has refused. A log reader cannot tell that from the log, because it depends
  * on the sessions as they were when the entry was applied.
  *
  * A restart replays only the entries after the snapshot, but the log also keeps some before it. So each snapshot has a

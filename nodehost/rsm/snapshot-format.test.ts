@@ -244,7 +244,7 @@ test("golden bytes of version 3", async () => {
 test("a newer format version fails with a version error, not as damage", () => {
   const bytes = encodeSnapshotHeader(HEADER, new Uint8Array(0), crc32);
   assert.deepEqual(decodeSnapshotHeader(bytes, crc32).header, HEADER);
-  bytes[8] = 6;
+  bytes[8] = 7;
   assert.throws(() => parsed(bytes, 64), hasCode("DL_ERR_VERSION"));
 });
 

@@ -1,12 +1,13 @@
 /**
- * The snapshot file, versions 1 to 5, little-endian:
+ * The snapshot file, versions 1 to 6, little-endian:
  *
  *   header   8 "DLSNAPSH"   u32 version   u32 header length (whole)   u32 flags   u32 zero
  *            u32 meta length, meta (as in log records; size 0 and directory "" because the file does not know them)
  *            u32 session area length (version 1: 0)
  *            u32 crc of the session area (only in versions 2 and 3, and from version 4 if that length is not 0)
  *            u64 machine index (only in version 3, and from version 4 with flag 2)
- *            u64 index of the seal, or 0 (only in version 5)
+ *            u64 index of the seal, or 0 (from version 5)
+ *            the state of the last split (only in version 6; see split.ts)
  *            u32 crc of all before it
  *   sessions from version 2: the session area, as session-table.ts writes it
  *   block    u32 crc of all after it   u32 payload length (1 … 262144)   u32 ordinal (0, 1, …)   payload
@@ -15,7 +16,7 @@
  *   trailer  u32 crc of all after it   u32 0   u32 block count   u64 payload bytes   u32 crc of the block crcs, chained
  *            8 "DLSNPEND", and nothing after it
  *
- * Flags (2, 4 and 8 exist from version 4 on, 16 in version 5):
+ * Flags (2, 4 and 8 exist from version 4 on, 16 from version 5):
  *   1  There is no payload, because the on-disk state machine has the state.
  *   2  The snapshot is of an on-disk state machine.
  *   4  Each payload begins with a u8 (0 plain, 1 snappy), and the trailer counts the uncompressed size.
@@ -24,7 +25,7 @@
  *
  * The writer uses the lowest version that can express the content, so that older readers refuse only files that they
  * would misread: 1 without sessions, 2 with sessions, 3 for an on-disk state machine, 4 for compression or external
- * files, 5 for a shard that is sealed or on standby.
+ * files, 5 for a shard that is sealed or on standby, 6 for a shard that the replica layer has split.
  *
  * The header is written before an in-memory state machine saves its state, so it is not yet known whether there will be
  * external files. If the state machine adds files, a header of version 1 or 2 is overwritten in place with one of
@@ -41,14 +42,16 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SealState } from "./seal.js";
+import { SPLIT_FORMAT, SplitState } from "./split.js";
 
 /** The newest format version of snapshot files that this release can read. */
-export const SNAPSHOT_FORMAT_VERSION_MAX = 5;
+export const SNAPSHOT_FORMAT_VERSION_MAX = 6;
 const VERSION_WITHOUT_SESSIONS = 1;
 const VERSION_WITH_SESSIONS = 2;
 const VERSION_ON_DISK = 3;
 const VERSION_WITH_FLAGS = 4;
 const VERSION_WITH_SEAL = 5;
+const VERSION_WITH_SPLIT = 6;
 const FLAG_SHRUNK = 1;
 const FLAG_ON_DISK = 2;
 const FLAG_COMPRESSED = 4;
@@ -93,7 +96,7 @@ export interface SnapshotHeader extends Omit<SnapshotMeta, "sizeBytes" | "direct
   readonly compression?: Compression | undefined;
   /** The snapshot has external files. Default false. */
   readonly hasFiles?: boolean | undefined;
-  /** Set only if the shard is sealed or on standby. */
+  /** Set only if the shard is sealed, is on standby, or has taken part in a split. */
   readonly seal?: SealState | undefined;
 }
 
@@ -107,7 +110,7 @@ export interface DecodedSnapshotHeader {
 
 /** The lowest format version that can store this header and session area. */
 function snapshotVersionOf(header: SnapshotHeader, sessionBytes: number): number {
-  if (header.seal !== undefined) return VERSION_WITH_SEAL;
+  if (header.seal !== undefined) return header.seal.split === undefined ? VERSION_WITH_SEAL : VERSION_WITH_SPLIT;
   if (header.compression === "snappy" || header.hasFiles === true) return VERSION_WITH_FLAGS;
   if (header.disk !== undefined) return VERSION_ON_DISK;
   return sessionBytes === 0 ? VERSION_WITHOUT_SESSIONS : VERSION_WITH_SESSIONS;
@@ -125,6 +128,7 @@ export function encodeSnapshotHeader(header: SnapshotHeader, sessions: Uint8Arra
   if (hasSessionsCrc(version, sessions.length)) w.u32(crc32(sessions));
   if (disk !== undefined) w.u64(disk.machineIndex);
   if (header.seal !== undefined) w.u64(header.seal.sealedAt);
+  if (header.seal?.split !== undefined) SplitState.write(w, header.seal.split, SPLIT_FORMAT);
   w.patchU32(12, w.length + 4);
   return w.u32(crc32(w.view())).finish();
 }
@@ -182,8 +186,10 @@ export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): DecodedSn
   const sessionsCrc = hasSessionsCrc(version, sessionBytes) ? r.u32() : 0;
   const onDisk = version === VERSION_ON_DISK || (flags & FLAG_ON_DISK) !== 0;
   const disk = onDisk ? { machineIndex: r.u64(), shrunk: (flags & FLAG_SHRUNK) !== 0 } : undefined;
+  const sealed =
+    version >= VERSION_WITH_SEAL ? { sealedAt: r.u64(), isStandby: (flags & FLAG_STANDBY) !== 0 } : undefined;
   const seal =
-    version === VERSION_WITH_SEAL ? { sealedAt: r.u64(), isStandby: (flags & FLAG_STANDBY) !== 0 } : undefined;
+    sealed && version === VERSION_WITH_SPLIT ? { ...sealed, split: SplitState.read(r, SPLIT_FORMAT) } : sealed;
   r.end();
   if (seal !== undefined && seal.sealedAt > index) {
     throw new MalformedError(`snapshot index ${index} is behind the index of its seal, ${seal.sealedAt}`);
@@ -205,6 +211,7 @@ const FLAGS_MAX_BY_VERSION: Readonly<Record<number, number>> = {
   [VERSION_ON_DISK]: FLAG_SHRUNK,
   [VERSION_WITH_FLAGS]: 2 * FLAG_FILES - 1,
   [VERSION_WITH_SEAL]: 2 * FLAG_STANDBY - 1,
+  [VERSION_WITH_SPLIT]: 2 * FLAG_STANDBY - 1,
 };
 
 function checkedFlags(version: number, flags: number): number {

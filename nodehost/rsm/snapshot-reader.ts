@@ -55,6 +55,11 @@ export class SnapshotReader {
     }
   }
 
+  /** Reads the header and the encoded sessions. `payload` continues after them. */
+  async head(): Promise<{ readonly header: SnapshotHeader; readonly sessions: Uint8Array | undefined }> {
+    return { header: await this.#head(), sessions: this.#sessions };
+  }
+
   /** Yields what the state machine has written. */
   async *payload(): AsyncGenerator<Uint8Array> {
     try {

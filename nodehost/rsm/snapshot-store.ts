@@ -17,7 +17,7 @@ import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { IncomingSnapshot } from "./incoming-snapshot.js";
 import { PartialSnapshots } from "./partial-snapshots.js";
 import { checkExternalFiles, SnapshotFileCollector, totalExternalFileBytes } from "./snapshot-files.js";
-import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
+import type { SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotParser } from "./snapshot-parser.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink, SnapshotSource } from "./state-machine.js";
@@ -160,12 +160,8 @@ class FileSnapshotStore implements SnapshotStore {
     return { ...meta, replicaId, sizeBytes, directory: snapshotDirectoryName(index) };
   }
 
-  load(
-    meta: SnapshotMeta,
-    onSessions: (sessions: Uint8Array) => void = () => {},
-    onHeader: (header: SnapshotHeader) => void = () => {},
-  ): SnapshotSource {
-    return this.#stored(meta).load(onSessions, onHeader);
+  load(meta: SnapshotMeta, onSessions: (sessions: Uint8Array) => void = () => {}): SnapshotSource {
+    return this.#stored(meta).load(onSessions);
   }
 
   async saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void> {
@@ -197,8 +193,8 @@ class FileSnapshotStore implements SnapshotStore {
     }
   }
 
-  async describe(meta: SnapshotMeta): Promise<OnDiskSnapshotInfo | undefined> {
-    return (await this.#stored(meta).head()).header.disk;
+  async header(meta: SnapshotMeta): Promise<SnapshotHeader> {
+    return (await this.#stored(meta).head()).header;
   }
 
   files(meta: SnapshotMeta): Promise<SnapshotFileInfo[]> {

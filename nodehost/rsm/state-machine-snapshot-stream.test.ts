@@ -40,7 +40,7 @@ test("a stream has state, membership and index of one moment, whatever is applie
   assert.equal(receiver.rsm.hash(), expected);
   assert.equal(receiver.rsm.applied, 10);
   assert.equal(receiver.rsm.membership.voters.has(2), false);
-  assert.deepEqual(await receiver.store.describe(stored), { machineIndex: 10, shrunk: true });
+  assert.deepEqual((await receiver.store.header(stored)).disk, { machineIndex: 10, shrunk: true });
   receiver.rsm.enqueue(commands(11, 20));
   await drain(receiver.rsm);
   assert.equal(receiver.machine.lookup(), sender.machine.lookup());

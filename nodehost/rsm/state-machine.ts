@@ -67,6 +67,9 @@ export interface SnapshotFileInfo {
   readonly metadata: Uint8Array;
 }
 
+/** Says whether a routing key belongs to the shard. A string and its UTF-8 bytes are the same key. */
+export type KeyFilter = (key: string | Uint8Array) => boolean;
+
 /**
  * A replicated state machine in memory. It starts empty and is rebuilt from snapshot and log. No update runs while it
  * saves a snapshot.
@@ -152,6 +155,12 @@ export interface StateMachine {
    */
   changedKeys?(cmd: Uint8Array, result: Result): readonly string[] | undefined;
   /**
+   * Lets the shard be split. Drops the data of every routing key for which `keeps` returns false. Both new shards begin with
+   * the whole state, and call this before they serve. It must be deterministic. It is called again after a crash, so it may
+   * find its work partly done. Nothing else runs meanwhile. An error aborts the split.
+   */
+  retain?(keeps: KeyFilter, signal: AbortSignal): void | Promise<void>;
+  /**
    * Only for state machines that run outside of the host's thread. Resolves when the state machine is lost through no
    * fault of its own, for example because another state machine crashed their shared thread. Its replica is then
    * restarted with a new state machine, from snapshot and log.
@@ -197,6 +206,8 @@ export interface ConcurrentStateMachine {
   /** As in StateMachine. */
   changedKeys?(cmd: Uint8Array, result: Result): readonly string[] | undefined;
   /** As in StateMachine. */
+  retain?(keeps: KeyFilter, signal: AbortSignal): void | Promise<void>;
+  /** As in StateMachine. */
   readonly lost?: Promise<void>;
 }
 
@@ -213,7 +224,7 @@ export interface ConcurrentStateMachine {
  *   the snapshot (0, or the old index): the state machine is then recovered again.
  *
  * The host guarantees: at most one `update`, one `sync` and one `saveSnapshot` run at a time. `update` may run during
- * the other two. Nothing runs during `open`, `recoverFromSnapshot` and `close`, and no `lookup` before `open`.
+ * the other two. Nothing runs during `open`, `recoverFromSnapshot`, `retain` and `close`, and no `lookup` before `open`.
  */
 export interface OnDiskStateMachine {
   /** First call, once. Returns the index of the last entry in the durable state, 0 if there is none. */
@@ -256,6 +267,8 @@ export interface OnDiskStateMachine {
   keyOfQuery?(query: unknown): string | undefined | Promise<string | undefined>;
   /** As in StateMachine. */
   changedKeys?(cmd: Uint8Array, result: Result): readonly string[] | undefined;
+  /** As in StateMachine. It must leave the index of the last entry as it is. Need not be durable: `sync` follows. */
+  retain?(keeps: KeyFilter, signal: AbortSignal): void | Promise<void>;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
   /** As in ConcurrentStateMachine. @internal */

@@ -85,12 +85,9 @@ export class StoredSnapshot {
     return { header, sessions };
   }
 
-  /** Reads the payload and checks every block. Calls `onHeader` and `onSessions` before the first block. */
-  async *load(
-    onSessions: (sessions: Uint8Array) => void,
-    onHeader: (header: SnapshotHeader) => void,
-  ): AsyncGenerator<Uint8Array> {
-    const parser = this.#parser({ onHeader, onSessions });
+  /** Reads the payload and checks every block. Calls `onSessions` before the first block. */
+  async *load(onSessions: (sessions: Uint8Array) => void): AsyncGenerator<Uint8Array> {
+    const parser = this.#parser({ onHeader: () => {}, onSessions });
     const step = LIMITS.snapshotChunkBytes;
     for await (const chunk of this.#chunks(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : step)) {
       for (let at = 0; at < chunk.length; at += step) yield* parser.feed(chunk.subarray(at, at + step));

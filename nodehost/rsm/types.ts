@@ -19,7 +19,7 @@ import type { StateMachineCorruption } from "./corruption.js";
 import type { SealState } from "./seal.js";
 import type { SessionIdleTracker, SessionLimits } from "./session-table.js";
 import type { SkippedEntries } from "./skipped-entries.js";
-import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
+import type { SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type {
   ConcurrentStateMachine,
@@ -38,7 +38,7 @@ export type StateMachineWithKind =
   | { readonly kind: "concurrent"; readonly machine: ConcurrentStateMachine }
   | { readonly kind: "onDisk"; readonly machine: OnDiskStateMachine };
 
-/** Why a committed command was not applied. */
+/** Why a committed command was not applied. DL_ERR_SHARD_SEALED stands for any reason of `isClosed` (seal.ts). */
 export type EntryRejection = SessionErrorCode | "DL_ERR_SHARD_SEALED";
 
 /** Receives the outcome of applied entries during `run`, in log order. */
@@ -46,12 +46,12 @@ export interface RsmListener {
   /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
   /**
-   * Called instead of `onResult` if the entry was not applied because the shard is sealed, or because of its client
+   * Called instead of `onResult` if the entry was not applied because the shard is closed, or because of its client
    * session, which may not exist, for example. Every replica rejects the same entries.
    */
   onRejected(sequence: number, index: Index, code: EntryRejection): void;
-  /** Called once, before `applied` covers the shard's seal or the call that restores it resolves. */
-  onSealed?(): void;
+  /** Called when `seal` has changed, before `applied` covers that entry or the call that restores it resolves. */
+  onSealChanged?(): void;
   /**
    * A config change entry was applied, or refused for the reason `refusal`. `membership` is in force after the entry.
    */
@@ -174,8 +174,10 @@ export interface ReplicaStateMachine {
    */
   readonly held: Index;
   readonly membership: Membership;
-  /** Whether the shard is sealed or on standby at `applied`. A witness does not learn that. */
+  /** Whether the shard is sealed, on standby or in a split at `applied`. A witness does not learn that. */
   readonly seal: SealState;
+  /** Set once a split has retired the shard. Resolves when the application's state machine is closed. */
+  readonly retirement?: Promise<void> | undefined;
   /** Number of entries that are enqueued but not applied. */
   readonly backlog: number;
   /** True while nothing is applied because the state machine found its disk full, in an update or in a restore. */
@@ -271,7 +273,7 @@ export interface ReplicaStateMachine {
   sessionHash(): string | undefined;
   /** The ages of the client sessions, for their expiry. Absent on a witness, which has no sessions. */
   readonly sessionAges?: SessionIdleTracker;
-  /** The session entries up to `applied` that the state machine never got. Absent on a witness. */
+  /** The entries up to `applied` that the state machine never got, because of their session or a split. Absent on a witness. */
   readonly skipped?: Pick<SkippedEntries, "has" | "dropThrough">;
   close(): Promise<void>;
 }
@@ -289,23 +291,16 @@ export interface SnapshotStore {
     sessions?: Uint8Array,
   ): Promise<SnapshotMeta>;
   /**
-   * Reads the payload of a stored snapshot, and checks every block. Before the payload, `onHeader` is called, and
-   * `onSessions` with the session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
+   * Reads the payload of a stored snapshot, and checks every block. Before the payload, `onSessions` is called
+   * with the session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
    */
-  load(
-    meta: SnapshotMeta,
-    onSessions?: (sessions: Uint8Array) => void,
-    onHeader?: (header: SnapshotHeader) => void,
-  ): SnapshotSource;
+  load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
   /** Durably stores an encoded `SkippedEntries` beside a snapshot. Transfers and exports do not include it. */
   saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void>;
   /** Returns what `saveSkipped` has stored beside the snapshot, or undefined if it has stored nothing. */
   loadSkipped(meta: SnapshotMeta): Promise<Uint8Array | undefined>;
-  /**
-   * Reads the header fields that only snapshots of on-disk state machines have; undefined for other kinds. Rejects with
-   * DL_ERR_LOGDB_CORRUPT.
-   */
-  describe(meta: SnapshotMeta): Promise<OnDiskSnapshotInfo | undefined>;
+  /** Reads the header of a stored snapshot. Rejects with DL_ERR_LOGDB_CORRUPT. */
+  header(meta: SnapshotMeta): Promise<SnapshotHeader>;
   /**
    * Checks the external files of a stored snapshot, and returns them in ascending order of id. A DL_ERR_LOGDB_CORRUPT
    * error names the file.

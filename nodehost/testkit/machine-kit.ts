@@ -12,12 +12,13 @@
  * - use of a snapshot's external files after the recovery
  * - a `changedKeys` that throws, returns no list of strings, or lacks `keyOfQuery`
  *
- * machine-kit-disk.ts adds the checks of on-disk state machines. States are compared by `getHash`.
+ * machine-kit-disk.ts adds the checks of on-disk state machines, and machine-kit-retain.ts those of splits. States are compared by `getHash`.
  *
  * Invariant: the check only does to a state machine what a host can do, so it finds no problems in a correct state
  * machine. For example, the check never makes a state machine recover from a snapshot that is older than the machine's
  * state.
  */
+import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputListToBytes } from "../../shared/input/input-bytes.js";
 import { isBytes } from "../../shared/kinds.js";
@@ -36,10 +37,11 @@ import {
 import { openResultProblem, stateHashResultProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { OnDiskMachineCheck } from "./machine-kit-disk.js";
+import { findRetainProblem } from "./machine-kit-retain.js";
 
 /** A rule of the state machine contract that was violated, and the symptom of the violation. */
 export interface MachineProblem {
-  readonly check: "results" | "determinism" | "snapshot" | "recovery" | "point-in-time" | "restart" | "crash";
+  readonly check: "results" | "determinism" | "snapshot" | "recovery" | "point-in-time" | "restart" | "crash" | "split";
   readonly message: string;
 }
 
@@ -156,6 +158,8 @@ class Check {
     await this.#recovered(end, { after: half, chunkBytes: 65_536 }, run);
     await this.#pointInTime(half, middle.hash);
     this.#warnIfAnswerIsLocal(reference);
+    if (reference.machine.machine.retain !== undefined && end.saved !== undefined)
+      await this.#split(reference, end.saved);
     await reference.close();
     if (this.#app.kind === "onDisk") await this.#onDisk();
   }
@@ -214,6 +218,29 @@ class Check {
     const hash = await replica.hash().catch(() => "threw");
     await replica.close();
     return { outcome: JSON.stringify([results, hash]), reads: replica.dateReads };
+  }
+
+  async #split(reference: StateMachineTestDriver, whole: SavedTestSnapshot): Promise<void> {
+    const places = new Map<StateMachineTestDriver, MachinePlace>();
+    const open = async (place: MachinePlace, index: number): Promise<StateMachineTestDriver> => {
+      const replica = await this.#machine(6, place);
+      await openAt(replica, [index, index]);
+      places.set(replica, place);
+      return replica;
+    };
+    const recover = async (from?: StateMachineTestDriver): Promise<StateMachineTestDriver> => {
+      const replica = await open(await this.#disk.place(), 0);
+      await replica.recover((await from?.save(new TestSnapshotFiles(this.#disk))) ?? whole, 65_536, this.#disk);
+      return replica;
+    };
+    const restart = async (replica: StateMachineTestDriver): Promise<StateMachineTestDriver> => {
+      if (this.#app.kind !== "onDisk") return replica;
+      await replica.sync();
+      await replica.close();
+      return await open(defined(places.get(replica), "the place of a replica"), this.#commands.length);
+    };
+    const problem = await this.#try("split", () => findRetainProblem(reference, { recover, restart }));
+    if (problem !== undefined) this.#report("split", problem);
   }
 
   async #onDisk(): Promise<void> {

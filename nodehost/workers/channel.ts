@@ -127,7 +127,8 @@ export class Channel<Out extends Transfer, In> {
     if (typeof signal === "object") controller?.abort(deserializeError(signal));
     try {
       const answer = await this.#parts.serve(request, controller?.signal ?? this.#never);
-      const small = this.#isHolding && "value" in answer ? copyIfSmall(answer.value) : undefined;
+      const small =
+        this.#isHolding && "value" in answer && !("sizeBytes" in answer) ? copyIfSmall(answer.value) : undefined;
       if (small === undefined) this.#post({ answered: call, answer }, answer);
       else this.#postLater({ answered: call, answer: small });
     } catch (error) {

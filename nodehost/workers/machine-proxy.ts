@@ -8,10 +8,12 @@ import { LIMITS } from "../../shared/limits.js";
 import {
   type ConcurrentStateMachine,
   EntryFailure,
+  type KeyFilter,
   MachineLost,
   type MachinePlace,
   type OnDiskStateMachine,
   type Result,
+  type SlotFilter,
   type SmEntry,
   type SnapshotFileInfo,
   type SnapshotFiles,
@@ -61,6 +63,8 @@ export class MachineProxy {
   #prepared = NOTHING_PREPARED;
   #optionalMethods: readonly unknown[] = [];
   #lookups = 0;
+  /** The last size that the state machine has stated. The host ignores NaN. */
+  #sizeBytes = Number.NaN;
   /** The keys that a batch has changed, by the batch's first result. Undefined stands for any key. */
   readonly #changedKeys = new WeakMap<Result, readonly string[] | undefined>();
 
@@ -106,7 +110,7 @@ export class MachineProxy {
     return {
       ...this.#common(),
       ...this.#preparing(),
-      open: async (signal) => Number((await this.#ask("open", signal)).value),
+      open: async (signal) => Number(this.#noteSize(await this.#ask("open", signal)).value),
       sync: async () => void (await this.#ask("sync")),
       ...(this.#optionalMethods.includes("verifyData") && { verifyData }),
     };
@@ -114,6 +118,10 @@ export class MachineProxy {
 
   #common() {
     const getHash = async (): Promise<string> => String((await this.#ask("hash")).value);
+    const retain = async (keeps: KeyFilter, signal: AbortSignal): Promise<void> => {
+      const { slots } = keeps as SlotFilter;
+      this.#noteSize(await this.#thread.call({ machine: this.#machine, to: "retain", slots }, signal));
+    };
     return {
       lost: this.lost,
       partialUpdate: {
@@ -124,6 +132,8 @@ export class MachineProxy {
       recoverFromSnapshot: (source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[] = []) =>
         this.#recover(source, signal, files),
       close: () => this.#close(),
+      getSizeBytes: () => this.#sizeBytes,
+      ...(this.#optionalMethods.includes("retain") && { retain }),
       ...(this.#optionalMethods.includes("getHash") && { getHash }),
       ...(this.#optionalMethods.includes("changedKeys") && {
         keyOfQuery: async (query: unknown) => (await this.#lookup(query, "keyOfQuery")) as string | undefined,
@@ -143,6 +153,11 @@ export class MachineProxy {
         await this.#save(prepared.number, files === undefined ? { sink } : { sink, files }, signal);
       },
     };
+  }
+
+  #noteSize(answer: Answer): Answer {
+    this.#sizeBytes = answer.sizeBytes ?? Number.NaN;
+    return answer;
   }
 
   #ask(to: "open" | "sync" | "hash" | "verify" | "close", signal?: AbortSignal): Promise<Answer> {
@@ -184,10 +199,11 @@ export class MachineProxy {
    */
   async #updateSome(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const request = { machine: this.#machine, to: "update", bytes: packEntries(entries) } as const;
-    const { bytes, value } = await this.#thread.call(request).catch((error: unknown) => {
+    const answer = await this.#thread.call(request).catch((error: unknown) => {
       const entry = entries[this.#thread.appliedAtEnd(this.#machine)];
       throw entry === undefined || entry === entries[0] ? error : new EntryFailure(entry.index, error);
     });
+    const { bytes, value } = this.#noteSize(answer);
     const results = unpackResults(defined(bytes, "packed results"));
     this.#changedKeys.set(defined(results[0], "a result"), value as readonly string[] | undefined);
     return results;
@@ -214,8 +230,8 @@ export class MachineProxy {
   }
 
   async #recover(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void> {
-    await this.#streamed(new SnapshotEndpoint({ source }), (stream) => {
-      return this.#thread.call({ machine: this.#machine, to: "recover", stream, files }, signal);
+    await this.#streamed(new SnapshotEndpoint({ source }), async (stream) => {
+      this.#noteSize(await this.#thread.call({ machine: this.#machine, to: "recover", stream, files }, signal));
     });
   }
 

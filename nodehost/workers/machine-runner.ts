@@ -16,6 +16,7 @@ import {
   copyResult,
   isKeyList,
   type Result,
+  retainSlots,
   type SmEntry,
   type StateMachineWithKind,
 } from "../rsm/index.js";
@@ -55,7 +56,7 @@ export class MachineRunner {
 
   /** The names of the optional methods that the state machine has, and that the host calls through the proxy. */
   get optionalMethods(): readonly string[] {
-    return ["getHash", "verifyData", "changedKeys"].filter(
+    return ["getHash", "verifyData", "changedKeys", "retain"].filter(
       (name) => Reflect.get(this.#deps.machine.machine, name) !== undefined,
     );
   }
@@ -71,7 +72,8 @@ export class MachineRunner {
       case "update": {
         const entries = unpackEntries(request.bytes);
         const results = await this.#update(entries);
-        return { bytes: packResults(results), value: machine.changedKeys && this.#changedKeys(entries, results) };
+        const value = machine.changedKeys && this.#changedKeys(entries, results);
+        return { bytes: packResults(results), value, sizeBytes: this.#sizeBytes() };
       }
       case "keyOfQuery":
         return { value: await machine.keyOfQuery?.(request.query) };
@@ -85,10 +87,13 @@ export class MachineRunner {
       case "recover": {
         const source = readSnapshotChunksFromHost(this.#deps.ask, request.stream);
         await machine.recoverFromSnapshot(source, signal, request.files);
-        return {};
+        return { sizeBytes: this.#sizeBytes() };
       }
+      case "retain":
+        await retainSlots(machine, request.slots, signal);
+        return { sizeBytes: this.#sizeBytes() };
       case "open":
-        return { value: kind === "onDisk" ? await machine.open(signal) : 0 };
+        return { value: kind === "onDisk" ? await machine.open(signal) : 0, sizeBytes: this.#sizeBytes() };
       case "sync":
         if (kind === "onDisk") await machine.sync();
         return {};
@@ -102,6 +107,15 @@ export class MachineRunner {
         return {};
       case "create":
         throw new TypeError("this machine is made already");
+    }
+  }
+
+  #sizeBytes(): number | undefined {
+    try {
+      return this.#deps.machine.machine.getSizeBytes?.();
+    } catch {
+      // The host then uses the size of the snapshot or the directory.
+      return undefined;
     }
   }
 

@@ -16,7 +16,7 @@ import {
 } from "../../shared/errors.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import { stackOf } from "../../shared/text/thrown.js";
-import type { MachinePlace, SnapshotFileInfo, StateMachineWithKind } from "../rsm/index.js";
+import type { InheritedSlots, MachinePlace, SnapshotFileInfo, StateMachineWithKind } from "../rsm/index.js";
 
 /** Parameters of a new thread. */
 export interface StateMachineThreadParams {
@@ -44,6 +44,7 @@ export type StateMachineRequest = { readonly machine: number; readonly bytes?: U
   | { readonly to: "open" | "sync" | "hash" | "verify" | "close" }
   | { readonly to: "update"; readonly bytes: Uint8Array }
   | { readonly to: "lookup" | "keyOfQuery"; readonly query: unknown }
+  | { readonly to: "retain"; readonly slots: InheritedSlots }
   | { readonly to: "prepare"; readonly prepared: number }
   | { readonly to: "save"; readonly stream: number; readonly prepared: number }
   | { readonly to: "recover"; readonly stream: number; readonly files: readonly SnapshotFileInfo[] }
@@ -62,6 +63,8 @@ export type SnapshotStreamRequest = { readonly stream: number; readonly bytes?: 
 export interface Answer {
   readonly value?: unknown;
   readonly bytes?: Uint8Array;
+  /** The result of `getSizeBytes` after a request that has changed the state. The host needs it without a wait. */
+  readonly sizeBytes?: number | undefined;
 }
 
 /** A thrown value: an OpError, another error, or anything else as text. */

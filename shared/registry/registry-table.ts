@@ -202,6 +202,8 @@ export class RegistryTable {
     this.#changes += 1;
     for (const watch of this.#watches) watch.onShard(shardId);
     if (shard.name !== (known?.name ?? "")) this.onRename?.(shardId, known?.name ?? "", shard.name);
+    // Calls that wait for a shard during its split continue as they would with a new leader.
+    if (known?.slots !== undefined && shard.retiredSlots !== undefined) this.onNewLeader?.(shardId, undefined);
     if (known === undefined || leader === NOBODY || leader.replicaId === known.leaderReplicaId) return;
     const former = known.replicas.find(({ replicaId }) => replicaId === known.leaderReplicaId);
     this.onNewLeader?.(shardId, former && this.#hosts.get(former.hostId));

@@ -83,7 +83,7 @@ export type HostAction =
       readonly lineage: number;
     }
   /**
-   * Steps in the split of an object shard (docs/internals/splitting.md). The replica proposes the step to its shard.
+   * Steps in the split of a shard (docs/internals/splitting.md). The replica proposes the step to its shard.
    */
   | { readonly kind: "freeze" | "thaw"; readonly replicaId: ReplicaId; readonly splitId: number }
   | {

@@ -1,4 +1,5 @@
 /** The phases and the new shards of a split, as hosts and masters exchange them. */
+import { OpError, type Outcome } from "../errors.js";
 import type { ReplicaId, ShardId } from "./ids.js";
 import type { Membership } from "./membership.js";
 
@@ -10,6 +11,12 @@ export const SPLIT_PHASES = ["open", "draining", "sealed", "retired", "born"] as
 
 /** A shard's phase in a split; see docs/internals/splitting.md. A shard accepts commands only in the phase "open". */
 export type SplitPhase = (typeof SPLIT_PHASES)[number];
+
+/**
+ * Where a custom or key-value state machine keeps its state. "diskOfUnknownSize" means that it lacks `getSizeBytes`. The size
+ * of its directory does not fall when it drops keys, so it is not split for its size. The position in this list is sent.
+ */
+export const SPLIT_MACHINES = [undefined, "memory", "disk", "diskOfUnknownSize"] as const;
 
 /** A shard's role in a split, according to the entries that a replica has applied. */
 export interface SplitReport {
@@ -24,6 +31,8 @@ export interface SplitReport {
    * lose that record.
    */
   readonly children?: readonly ChildSlots[];
+  /** Where the state machine keeps its state. Absent for objects. */
+  readonly machine?: (typeof SPLIT_MACHINES)[number];
 }
 
 /**
@@ -45,4 +54,13 @@ export interface NewChild {
   readonly lastSlot: number;
   /** True if this replica starts an election immediately. The other replicas wait for an election timeout. */
   readonly leadsFirst: boolean;
+}
+
+/**
+ * The error of a retired shard of a custom or key-value state machine. With this code, a client's keyspace looks for the key's
+ * new shard.
+ */
+export function shardWasSplitError(shardId: ShardId, outcome: Outcome = "rejected"): OpError {
+  const what = `shard ${shardId} was split: call its keyspace, with a key`;
+  return new OpError("DL_ERR_SHARD_SEALED", what, { outcome, fields: { reason: "wasSplit" } });
 }

@@ -33,7 +33,7 @@ import {
   type SnapshotTransferProgress,
   TRANSFER_LIMITS,
 } from "../types/replica-report.js";
-import { type ChildSlots, SPLIT_PHASES, type SplitReport } from "../types/split.js";
+import { type ChildSlots, SPLIT_MACHINES, SPLIT_PHASES, type SplitReport } from "../types/split.js";
 import {
   checkHex8BytesField,
   checkListField,
@@ -118,8 +118,9 @@ const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 function splitFromWire(m: Received.SplitReport): SplitReport {
   const [splitId, phase] = [m.splitId, SPLIT_PHASES[m.phase]];
   if (phase === undefined) throw new MalformedError(`unknown split phase ${m.phase}`);
-  if (phase === "retired") return { splitId, phase, children: splitChildrenFromWire(m.children) };
-  return splitId === 0 ? NEVER_SPLIT : { splitId, phase };
+  const report = m.machine === 0 ? { splitId, phase } : { splitId, phase, machine: SPLIT_MACHINES[m.machine] };
+  if (phase === "retired") return { ...report, children: splitChildrenFromWire(m.children) };
+  return splitId === 0 && m.machine === 0 ? NEVER_SPLIT : report;
 }
 
 /** Decodes the new shards of a split, each with its first hash slot. */

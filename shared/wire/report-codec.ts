@@ -10,7 +10,7 @@ import { runAllSteps, type SteppedComputation } from "../scheduling/sliced.js";
 import type { HostDelta, NodeHostInfo } from "../types/host-report.js";
 import type { ClusterInfo } from "../types/replica-report.js";
 import { REPORT_BUCKET_COUNT } from "../types/report-sums.js";
-import { SPLIT_PHASES } from "../types/split.js";
+import { SPLIT_MACHINES, SPLIT_PHASES } from "../types/split.js";
 import {
   checkListField,
   checkNameField,
@@ -92,7 +92,11 @@ function rowToWire(row: ClusterInfo): Sent.ClusterInfo {
     lastIndex: logEnd?.index,
     lastTerm: logEnd?.term,
     unchecked: row.unchecked || row.catchingUp,
-    split: split && { ...split, phase: SPLIT_PHASES.indexOf(split.phase) },
+    split: split && {
+      ...split,
+      phase: SPLIT_PHASES.indexOf(split.phase),
+      machine: SPLIT_MACHINES.indexOf(split.machine),
+    },
   };
 }
 

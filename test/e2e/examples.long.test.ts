@@ -24,10 +24,11 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
     /^after the lease has expired, another worker gets "welcome" \(attempt 2\)$/,
     /^clear a queue: no command of this name is enabled$/,
     /^clear it after "enable": 10 tasks$/,
+    /^after two splits, 590 tasks are on 6 shards$/,
     / s: 300 more tasks are pushed$/,
     / s: host\.down: /,
     / s: all shards have three voters again$/,
-    /^the queues hold 590 tasks$/,
+    /^the queues hold 890 tasks$/,
   ],
   chat: [/^here: ann, bob$/, /^bob reads ann: hello$/, /^bob in ann's own room: DL_ERR_NOT_AUTHORIZED$/],
   shop: [

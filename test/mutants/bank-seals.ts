@@ -17,8 +17,8 @@ export const SEALS: readonly Mutant[] = [
   {
     id: "seal-applies-later-commands",
     file: APPLIER,
-    find: "if (this.seal.sealedAt !== 0) return void",
-    replace: "if (this.seal.sealedAt < 0) return void",
+    find: "if (isClosed(this.seal)) return void",
+    replace: "if (isClosed(this.seal) && this.seal.sealedAt === 0) return void",
     invariant: "a command that is in the log behind the seal is applied and acknowledged",
     ...BY_SEAL_RUN,
   },
@@ -33,8 +33,8 @@ export const SEALS: readonly Mutant[] = [
   {
     id: "seal-not-in-snapshot",
     file: "nodehost/rsm/rsm.ts",
-    find: "seal = header.seal ?? UNSEALED;",
-    replace: "seal = header.seal && UNSEALED ? UNSEALED : seal;",
+    find: "return header.seal ?? UNSEALED;",
+    replace: "return UNSEALED;",
     invariant: "a replica that starts from a snapshot forgets the seal",
     ...BY_SEAL_RUN,
   },

@@ -8,6 +8,7 @@ import { IMPORTS } from "./bank-imports.js";
 import { LEADER_WORK } from "./bank-leader-work.js";
 import { SHARD_LIMITS } from "./bank-limits.js";
 import { LOG } from "./bank-log.js";
+import { MACHINE_SPLITS } from "./bank-machine-splits.js";
 import { MASTERS } from "./bank-masters.js";
 import { MOVES } from "./bank-moves.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
@@ -32,6 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RELEASES,
   ...RIGHTS,
   ...SPLITS,
+  ...MACHINE_SPLITS,
   ...SEALS,
   ...SHARD_LIMITS,
   ...FEED,

@@ -7,6 +7,7 @@ const SIMULATORS = {
   objects: "./hosts/objects-main.js",
   system: "./system/main.js",
   "system-splits": "./system/splits-main.js",
+  "system-machine-splits": "./system/machine-splits-main.js",
   "system-lasting": "./system/lasting-main.js",
   "system-moves": "./system/moves-main.js",
   "system-load": "./system/load-main.js",

@@ -343,7 +343,7 @@ export const adoptShard = command("adopt <id>", {
 });
 
 export const moveReplica = command("move <shard>", {
-  help: "move one replica to a host of your choice; balancing does not move it back",
+  help: "move one replica to a host of your choice",
   flags: {
     ...REFUSABLE,
     from: required(text("<host>", "host that holds the replica now", ONCE)),

@@ -11,7 +11,7 @@ import { toggle } from "../flags/flag.js";
 import { followOperation, printPlan } from "./changes.js";
 
 export const splitShard = command("split <shard>", {
-  help: "split a shard's objects between two new shards; calls to the shard pause during the split",
+  help: "split a shard's keys between two new shards; calls to the shard pause during the split",
   flags: {
     ...REFUSABLE,
     allowPause: toggle("allow a pause of more than 5 s"),

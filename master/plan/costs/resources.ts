@@ -145,7 +145,7 @@ export const HOST_RESOURCES: readonly HostResource[] = [DISK_RESOURCE, LOG_DISK,
 
 /** True for the shards that refuse writes while the heap of a member is full: `kv`, and objects in memory. */
 function refusesWritesOnFullHeap({ app, split }: ClusterInfo): boolean {
-  return app === "kv" || (split !== undefined && storageOfApp(app) === "memory");
+  return app === "kv" || (split !== undefined && split.machine === undefined && storageOfApp(app) === "memory");
 }
 
 /** Returns a warning for operators if the host's resource is full or nearly full, and otherwise an empty string. */

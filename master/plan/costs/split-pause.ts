@@ -1,7 +1,17 @@
 /** Estimates how long a split pauses its shard. `npm run bench -- split` measures the real pause. */
 import { byteSizeText } from "../../../shared/text/size-text.js";
-import type { ShardLoad } from "../../../shared/types/replica-report.js";
-import type { ObjectStorage } from "../../../shared/types/storage.js";
+import type { ClusterInfo, ShardLoad } from "../../../shared/types/replica-report.js";
+import { type ObjectStorage, storageOfApp } from "../../../shared/types/storage.js";
+
+/** What a split copies: objects in memory or on disk, or the whole state of another state machine for each child. */
+export type SplitStorage = ObjectStorage | "machineInMemory" | "machineOnDisk";
+
+/** `replica` is the report of any replica of the shard. */
+export function splitStorageOf(app: string, replica: ClusterInfo | undefined): SplitStorage {
+  const machine = replica?.split?.machine;
+  if (machine === undefined) return storageOfApp(app);
+  return machine === "memory" ? "machineInMemory" : "machineOnDisk";
+}
 
 /** A split that is expected to pause its shard for longer than this needs the consent of an operator. */
 export const SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX = 5_000;
@@ -11,9 +21,14 @@ export const SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX = 5_000;
  */
 const FIXED_MS = 1_000;
 /** How fast a host writes and loads the two new shards, in bytes of the old shard's reported size per millisecond. */
-const BYTES_PER_MS: Readonly<Record<ObjectStorage, number>> = { memory: 28 * 1_024, disk: 32 * 1_024 };
+const BYTES_PER_MS: Readonly<Record<SplitStorage, number>> = {
+  memory: 28 * 1_024,
+  disk: 32 * 1_024,
+  machineInMemory: 16 * 1_024,
+  machineOnDisk: 16 * 1_024,
+};
 /** However small an object, row or task is, splitting it takes at least as long as splitting this many bytes. */
-const ITEM_BYTES: Readonly<Record<ObjectStorage, number>> = { memory: 200, disk: 500 };
+const ITEM_BYTES: Readonly<Partial<Record<SplitStorage, number>>> = { memory: 200, disk: 500 };
 
 /**
  * How much slower a split is on a busy host. Such a host gives the split only half of the CPU time, and other shards
@@ -25,12 +40,12 @@ const BUSY_FACTOR = 2.5;
  * Returns the weight of a shard: its size in bytes for the purpose of splitting. A shard with many small items weighs
  * more than its size, because it takes as long to split as a larger shard.
  */
-export function effectiveSplitBytes(load: ShardLoad | undefined, storage: ObjectStorage): number {
-  return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
+export function effectiveSplitBytes(load: ShardLoad | undefined, storage: SplitStorage): number {
+  return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * (ITEM_BYTES[storage] ?? 0));
 }
 
 /** Estimates for how long a split pauses the shard on hosts that are not busy. */
-export function estimateSplitPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
+export function estimateSplitPauseMs(load: ShardLoad | undefined, storage: SplitStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
   return FIXED_MS + Math.ceil((effectiveSplitBytes(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
 }
@@ -49,7 +64,7 @@ export function describeSplitPause(expectedMs: number): string {
  * Returns a phrase that says how large a shard is, for a message about its split. The phrase gives the number of items
  * if that number determines how long the split takes (see `effectiveSplitBytes`), and otherwise the size in bytes.
  */
-export function describeSplitSize(load: ShardLoad | undefined, storage: ObjectStorage): string {
+export function describeSplitSize(load: ShardLoad | undefined, storage: SplitStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
   return effectiveSplitBytes(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : byteSizeText(sizeBytes);
 }

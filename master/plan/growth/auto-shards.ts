@@ -16,7 +16,7 @@
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { ShardLoad } from "../../../shared/types/replica-report.js";
-import { storageOfApp } from "../../../shared/types/storage.js";
+import type { SplitReport } from "../../../shared/types/split.js";
 import {
   type HostRecord,
   type KeyspaceRecord,
@@ -32,6 +32,8 @@ import {
   effectiveSplitBytes,
   estimateSplitPauseMs,
   SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX,
+  type SplitStorage,
+  splitStorageOf,
 } from "../costs/split-pause.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlanView } from "../pass/types.js";
@@ -66,12 +68,15 @@ interface Part {
   readonly slots: number;
   /** The shard's load; undefined while no leader reports it. */
   readonly load: ShardLoad | undefined;
+  /** Undefined if the shard cannot be split. */
+  readonly split: SplitReport | undefined;
+  readonly storage: SplitStorage;
   readonly weight: number;
 }
 
 /** Why a shard is not split. Only the obstacles that other rules ask for have a kind. */
 interface SplitObstacle {
-  readonly kind?: "fewObjects" | "oversized";
+  readonly kind?: "fewObjects" | "oversized" | "unsized";
   readonly text: Sentence;
 }
 
@@ -96,7 +101,7 @@ export function initialShardCount(view: PlanView, spec: ShardSpec): number {
 export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplitDecision | undefined {
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
   const parts = partsOf(ctx, keyspace);
-  const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
+  const wishes = [...forSize(ctx, parts), ...forHosts(ctx, keyspace, parts)];
   const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
   if (wish === undefined) return undefined;
   const isAtShardLimit = parts.length >= SHARDS_MAX;
@@ -123,7 +128,7 @@ export function countOversizedShards(view: PlanView): number {
   return [...view.db.keyspaces.values()]
     .filter((one) => keyspaceGrowthOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
     .flatMap((keyspace) =>
-      forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(({ obstacle }) => obstacle?.kind === "oversized"),
+      forSize(ctx, partsOf(ctx, keyspace)).filter(({ obstacle }) => obstacle?.kind === "oversized"),
     ).length;
 }
 
@@ -134,20 +139,20 @@ export function countOversizedShards(view: PlanView): number {
 export function largeShardWarnings(view: PlanView): { readonly count: number; readonly line: string }[] {
   const ctx = new PlanContext(view);
   return [...view.db.keyspaces.values()].flatMap((keyspace) => {
-    const { name, spec, isCopy, ranges } = keyspace;
+    const { name, isCopy, ranges } = keyspace;
     if (isCopy === true || ranges.length >= SHARDS_MAX) return [];
-    // Only shards of objects can be split. They are recognized by `load.items`, which no other shard reports.
-    const large = forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(
+    const large = forSize(ctx, partsOf(ctx, keyspace)).filter(
       ({ part, obstacle }) =>
         part.weight >= LARGE_BYTES &&
         part.slots > 1 &&
-        part.load?.items !== undefined &&
+        part.split !== undefined &&
+        obstacle?.kind !== "unsized" &&
         obstacle?.kind !== "fewObjects",
     );
     const [largest] = large;
     if (largest === undefined) return [];
-    const { shardId, load } = largest.part;
-    const pauseMs = estimateSplitPauseMs(load, storageOfApp(spec.app));
+    const { shardId, load, storage } = largest.part;
+    const pauseMs = estimateSplitPauseMs(load, storage);
     const others = large.length === 1 ? "" : ` (${large.length} shards are large)`;
     const command = `drumline shard split ${shardId}${pauseMs > SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? " --allow-pause" : ""}`;
     const pause = `a split pauses it for ${describeSplitPause(pauseMs)}`;
@@ -157,25 +162,22 @@ export function largeShardWarnings(view: PlanView): { readonly count: number; re
 
 function partsOf(ctx: PlanContext, keyspace: KeyspaceRecord): Part[] {
   return slotRangesOfKeyspace(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
-    const load = ctx.current.leaderOf(shardId)?.info.load;
-    return {
-      shardId,
-      slots: lastSlot - firstSlot + 1,
-      load,
-      weight: effectiveSplitBytes(load, storageOfApp(keyspace.spec.app)),
-    };
+    const leader = ctx.current.leaderOf(shardId)?.info;
+    const [load, storage] = [leader?.load, splitStorageOf(keyspace.spec.app, leader)];
+    const weight = effectiveSplitBytes(load, storage);
+    return { shardId, slots: lastSlot - firstSlot + 1, load, split: leader?.split, storage, weight };
   });
 }
 
 /** The shards that are too large, the largest first. */
-function forSize(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Part[]): Wish[] {
+function forSize(ctx: PlanContext, parts: readonly Part[]): Wish[] {
   const large = parts.filter(({ weight }) => weight >= AUTO_SPLIT_BYTES);
   if (large.length === 0) return [];
   large.sort((a, b) => b.weight - a.weight);
   const byDensity = [...parts].sort((a, b) => densityOf(a) - densityOf(b));
   return large.map((part) => {
-    const reason = `shard ${part.shardId} has grown to ${describeSplitSize(part.load, storageOfApp(keyspace.spec.app))}`;
-    return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, keyspace, part) };
+    const reason = `shard ${part.shardId} has grown to ${describeSplitSize(part.load, part.storage)}`;
+    return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, part) };
   });
 }
 
@@ -191,6 +193,11 @@ function densityOf({ weight, slots }: Part): number {
  * estimate is below half of `AUTO_SPLIT_BYTES`, the rest of the size is attributed to a few large objects.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
+  if (part.split?.machine === "diskOfUnknownSize")
+    return {
+      kind: "unsized",
+      text: "its state machine has no method getSizeBytes, and files need not shrink in a split",
+    };
   const others = byDensity.filter((other) => other !== part);
   const usual = others[(others.length - 1) >> 1];
   if (usual === undefined || densityOf(usual) * part.slots >= AUTO_SPLIT_BYTES / 2) return undefined;
@@ -226,7 +233,7 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
       part,
       reason,
       toward: hosts.length,
-      obstacle: whyNotThis(ctx, keyspace, part) ?? early ?? closed,
+      obstacle: whyNotThis(ctx, part) ?? early ?? closed,
     }));
 }
 
@@ -241,17 +248,17 @@ function hostsFor(ctx: PlanContext, spec: ShardSpec): HostRecord[] {
   return preferred.length > 0 ? preferred : able;
 }
 
-function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): SplitObstacle | undefined {
+function whyNotThis(ctx: PlanContext, part: Part): SplitObstacle | undefined {
   const { shardId, slots, load } = part;
   if (slots < 2) return { text: lazy`shard ${shardId} has only one slot` };
   const shard = ctx.view.db.shards.get(shardId);
   const hold = shard && ctx.holdOf(shard);
   if (hold !== undefined) return { text: lazy`shard ${shardId} is ${hold.text}` };
-  return load === undefined ? sizeUnknown(part) : whyTooLong(keyspace, part);
+  return load === undefined ? sizeUnknown(part) : whyTooLong(part);
 }
 
-function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): SplitObstacle | undefined {
-  const pauseMs = estimateSplitPauseMs(load, storageOfApp(spec.app));
+function whyTooLong({ shardId, load, storage }: Part): SplitObstacle | undefined {
+  const pauseMs = estimateSplitPauseMs(load, storage);
   if (pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX) return undefined;
   // There is no request that an operator could repeat with `--allow-pause`, so the text names the whole command.
   const command = lazy`drumline shard split ${shardId} --allow-pause`;

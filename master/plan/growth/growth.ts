@@ -2,9 +2,8 @@
 import { backoffMs } from "../../../shared/retries/backoff.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { storageOfApp } from "../../../shared/types/storage.js";
 import { type KeyspaceRecord, keyspaceGrowthOf, listOpenSplits, slotRangesOfKeyspace } from "../../db/index.js";
-import { estimateSplitPauseMs, secondsText } from "../costs/split-pause.js";
+import { estimateSplitPauseMs, secondsText, splitStorageOf } from "../costs/split-pause.js";
 import { PlanContext } from "../pass/plan-context.js";
 import type { PlannedAction, PlanView } from "../pass/types.js";
 import type { TextWait } from "../pass/waits.js";
@@ -19,6 +18,7 @@ import {
   planSplitOrThrow,
   type SplitCandidate,
   type SplitRefusal,
+  uncheckedKeyWarnings,
 } from "./split-request.js";
 
 /** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
@@ -94,12 +94,16 @@ export function forecastKeyspaceGrowth(
     const next = chooseAutoSplit(ctx, keyspace);
     const now =
       next === undefined ? [] : ["kind" in next ? `${next.text}` : `shard ${next.shardId} is split: ${next.reason}`];
-    return { obstacle, lines: [`the masters choose the number of shards of keyspace ${name}`, ...now], against: "" };
+    return {
+      obstacle,
+      lines: [`the masters choose the number of shards of keyspace ${name}`, ...now, ...uncheckedKeyWarnings(keyspace)],
+      against: "",
+    };
   }
   const [longest] = sharesOf(keyspace, wanted)
     .map(({ shardId }) => {
-      const load = ctx.current.leaderOf(shardId)?.info.load;
-      return { shardId, pauseMs: estimateSplitPauseMs(load, storageOfApp(spec.app)) };
+      const leader = ctx.current.leaderOf(shardId)?.info;
+      return { shardId, pauseMs: estimateSplitPauseMs(leader?.load, splitStorageOf(spec.app, leader)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
   if (longest === undefined)
@@ -107,6 +111,7 @@ export function forecastKeyspaceGrowth(
   const lines = [
     `keyspace ${name} grows from ${ranges.length} to ${pluralize(wanted, "shard")}, by one split at a time`,
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
+    ...uncheckedKeyWarnings(keyspace),
   ];
   return { obstacle, lines, against: describeLongSplitPause(longest.shardId, longest.pauseMs) ?? "" };
 }

@@ -8,16 +8,22 @@ import { byteSizeText } from "../../../shared/text/size-text.js";
 import { HEAP_USE_THRESHOLDS } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardLoad } from "../../../shared/types/replica-report.js";
-import { type ObjectStorage, storageOfApp } from "../../../shared/types/storage.js";
 import { listOpenSplits, type SplitRecord } from "../../db/index.js";
 import { DISK_RESOURCE, HEAP_RESOURCE } from "../costs/resources.js";
+import { type SplitStorage, splitStorageOf } from "../costs/split-pause.js";
 import type { PlanContext } from "../pass/plan-context.js";
 
 /**
  * The disk space that the children need, as a multiple of the parent's size. On-disk children need twice the parent's
- * size, because their snapshots are written first, and then their tables.
+ * size, because their snapshots are written first, and then their tables. Unless the parent has objects, both
+ * children first hold everything, and one more copy is the parent's snapshot or what `retain` writes.
  */
-const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
+const DISK_FACTOR: Readonly<Record<SplitStorage, number>> = {
+  memory: 1,
+  disk: 2,
+  machineInMemory: 3,
+  machineOnDisk: 5,
+};
 /**
  * An upper bound of heap bytes per encoded byte. The real ratio depends on the data. A state that consists of many
  * small values uses twenty times its encoded size on the heap, whereas long strings use no more than their size.
@@ -45,7 +51,7 @@ export function whyNoCapacityForSplit(
   ctx: PlanContext,
   hostId: HostId,
   parent: ShardLoad | undefined,
-  storage: ObjectStorage,
+  storage: SplitStorage,
 ): string | undefined {
   const load = ctx.view.reports.of(hostId)?.load;
   if (load === undefined) return undefined;
@@ -67,7 +73,10 @@ export function whyNoCapacityForSplit(
   const held = heldBy(ctx, hostId);
   const share = Math.min(1, (UNEVEN_FACTOR * sizeBytes) / Math.max(1, held.memoryBytes));
   const inMemory = Math.max(heapBytes, Math.min(share * heapDataBytes, HEAP_FACTOR_MAX * sizeBytes));
-  const needed = storage === "memory" ? inMemory + copiedBytes : MIRROR_FACTOR * (workBytes + copiedBytes);
+  const mirrored = MIRROR_FACTOR * (workBytes + copiedBytes);
+  const needed = { memory: inMemory + copiedBytes, disk: mirrored, machineInMemory: 2 * inMemory, machineOnDisk: 0 }[
+    storage
+  ];
   const freeHeap = Math.max(
     0,
     HEAP_USE_THRESHOLDS.full * heapLimitBytes - heapLiveBytes - ctx.capacity.comingBytes(hostId, HEAP_RESOURCE),
@@ -87,7 +96,7 @@ export function findSplitPreparingOnHost({ view }: PlanContext, hostId: HostId):
 }
 
 /**
- * Adds up the sizes of the host's object shards, using the reports of their leaders. `memoryBytes` is the size of the
+ * Adds up the sizes of the host's shards that can be split, using the reports of their leaders. `memoryBytes` is the size of the
  * in-memory shards, and `copiedBytes` is the size of the stored answers that splits duplicate.
  */
 function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {
@@ -96,7 +105,8 @@ function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {
     const info = current.leaderOf(shardId)?.info;
     // Skip a shard that a split has just retired, because it still reports its earlier load.
     if (info?.split === undefined || info.split.phase === "retired") continue;
-    if (storageOfApp(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;
+    const storage = splitStorageOf(info.app, info);
+    if (storage === "memory" || storage === "machineInMemory") held.memoryBytes += info.load?.sizeBytes ?? 0;
     held.copiedBytes += info.load?.copiedBytes ?? 0;
   }
   return held;

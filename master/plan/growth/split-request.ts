@@ -5,9 +5,9 @@
 
 import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
-import type { ShardId } from "../../../shared/types/ids.js";
-import { storageOfApp } from "../../../shared/types/storage.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import {
+  isFeatureEnabled,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   keyspaceGrowthOf,
@@ -24,6 +24,7 @@ import {
   estimateSplitPauseMs,
   SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX,
   secondsText,
+  splitStorageOf,
 } from "../costs/split-pause.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { describeWaitReasons } from "../pass/wait-text.js";
@@ -83,7 +84,26 @@ export function findKeyspaceSplitObstacle(
   if (isCopy === true) return refuse(`keyspace ${name} is a copy from a backup: promote it first`);
   const leaders = ranges.flatMap(({ shardId }) => ctx.current.leaderOf(shardId) ?? []);
   const other = leaders.find(({ info }) => info.split === undefined && !info.pending && info.fault === "");
-  return other && refuse(`app ${other.info.app} has no objects, and only shards of objects can be split`);
+  return other && refuseMachine(ctx, other.hostId, other.info.app);
+}
+
+/** A replica of a custom or key-value state machine reports no phase if it cannot be split. */
+function refuseMachine({ view }: PlanContext, hostId: HostId, app: string): SplitRefusal {
+  if (!isFeatureEnabled(view.db, "commandsOf12"))
+    return refuse(
+      `app ${app} has no objects, so its shards can be split only when all processes run 0.12`,
+      "DL_ERR_VERSION",
+    );
+  return refuse(`app ${app} cannot be split, because its state machine on host ${hostId} has no method retain`);
+}
+
+/**
+ * A split refuses a key that belongs to another shard, which shows that calls were routed by another key than they store.
+ * But all keys belong to a keyspace's only shard.
+ */
+export function uncheckedKeyWarnings({ spec: { app }, ranges }: KeyspaceRecord): string[] {
+  if (ranges.length > 1 || (app !== "kv" && app !== "kv-disk")) return [];
+  return ["warning: after the split, a pair is found only by calls that are routed by the pair's own key"];
 }
 
 /** Checks whether the shard may be split now. Returns the planned split, or the obstacle that prevents it. */
@@ -106,9 +126,14 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     const why = [status.doing, describeWaitReasons(status.waits)].filter((text) => text !== "").join("; ");
     return refuse(`shard ${shardId} is not healthy: ${why || status.health}`);
   }
-  const storage = storageOfApp(shard.spec.app);
+  const storage = splitStorageOf(shard.spec.app, leader);
   const cautions: string[] = [];
-  for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
+  for (const { hostId, replicaId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
+    if (
+      leader.split.machine !== undefined &&
+      ctx.view.reports.replicaOn(hostId, shardId, replicaId)?.split === undefined
+    )
+      return refuseMachine(ctx, hostId, shard.spec.app);
     const lack = whyNoCapacityForSplit(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return refuse(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
     const other = findSplitPreparingOnHost(ctx, hostId)?.shardId;
@@ -128,6 +153,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
       `it has ${describeSplitSize(leader.load, storage)}, so its calls wait for ${describeSplitPause(pauseMs)}`,
+      ...uncheckedKeyWarnings(keyspace),
     ],
     cautions,
   };

@@ -38,8 +38,8 @@ export function shardRepairWeight({ db, reports }: PlanView, shardId: ShardId): 
   const leader = hasDefaultCopyLimits(db.limits) ? reports.lastLeaderOf(shardId)?.info : undefined;
   if (leader === undefined) return 1;
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, logBytes = 0 } = leader.load ?? {};
-  // Only shards of objects (which report `split`) always know their size. For other shards, 0 means not measured yet.
-  if (sizeBytes === 0 && leader.split === undefined) return 1;
+  // Only shards of objects always know their size. For other shards, 0 means not measured yet.
+  if (sizeBytes === 0 && (leader.split === undefined || leader.split.machine !== undefined)) return 1;
   // Take the largest measure, because `sizeBytes` alone can be too low. `sizeBytes` may be the size of an old snapshot,
   // whereas the heap shows what has been written since. A tiny state can also have megabytes of log, for example a
   // counter that is incremented often.

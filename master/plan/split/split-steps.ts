@@ -136,7 +136,7 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationPass
   if (why === undefined) return outcome;
   return new RunningOperation(ctx, facts, operation, doing).finish(
     "failed",
-    `${why}; shard ${shard.shardId} keeps its objects`,
+    `${why}; shard ${shard.shardId} keeps its data`,
   );
 }
 

@@ -102,8 +102,8 @@ class Runner {
    * loop, so `whileLeader` itself is started later, from a timer.
    */
   update(): void {
-    const { raft, rsm, working } = this.#replica;
-    const mayRun = working && rsm.seal.sealedAt === 0 && !rsm.seal.isStandby;
+    const { raft, rsm, working, isClosed } = this.#replica;
+    const mayRun = working && !isClosed && !rsm.seal.isStandby;
     const term = mayRun && raft.role === "leader" && rsm.appliedTerm === raft.term ? raft.term : 0;
     if (term === this.#term) return;
     this.#term = term;

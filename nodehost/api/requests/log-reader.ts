@@ -128,8 +128,9 @@ export class LogReader {
 
   #asApplied(entry: Entry): Entry {
     const { seal, skipped } = this.#replica.rsm;
-    const isAfterSeal = seal.sealedAt !== 0 && entry.index > seal.sealedAt && entry.type === EntryType.Application;
-    if (entry.session === undefined && !isAfterSeal) return entry;
+    if (entry.type !== EntryType.Application) return entry;
+    const isAfterSeal = seal.sealedAt !== 0 && entry.index > seal.sealedAt;
+    if (entry.session === undefined && seal.split === undefined && !isAfterSeal) return entry;
     const isSkipped = isAfterSeal || skipped?.has(entry.index);
     if (isSkipped === undefined) {
       const what = `this replica no longer knows whether index ${entry.index} of shard ${this.shardId} was applied`;

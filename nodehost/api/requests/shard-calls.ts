@@ -257,7 +257,7 @@ export class ShardCalls {
     if (replica === undefined || request.settled) return request;
     request.anyReplica = options?.anyReplica === true;
     const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
-    if (isFresh && replica.working && !replica.isSealed && !(replica.defersReads && request.anyReplica))
+    if (isFresh && replica.working && !replica.isClosed && !(replica.defersReads && request.anyReplica))
       request.settle({ code: "completed", index: replica.rsm.applied });
     else this.#refuse(request, replica.read(request));
     return request;
@@ -496,25 +496,23 @@ export class ShardCalls {
     return request;
   }
 
-  /** Appends an empty entry, which follows all earlier proposals made through this host. */
-  barrier(shardId: ShardId, options?: CallOptions): RequestState {
+  /** Appends a no-op entry, which follows all earlier proposals made through this host. Its command is for the replica layer. */
+  barrier(shardId: ShardId, options?: CallOptions, command: Uint8Array = new Uint8Array(0)): RequestState {
     const { request, replica } = this.#open("barrier", shardId, options);
-    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [new Uint8Array(0)]));
+    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [command]));
     return request;
   }
 
   /** Like `barrier`, but every replica hashes its state at the entry. */
   mark(shardId: ShardId, options?: CallOptions): RequestState {
-    const { request, replica } = this.#open("barrier", shardId, options);
-    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [STATE_HASH_COMMAND]));
-    return request;
+    return this.barrier(shardId, options, STATE_HASH_COMMAND);
   }
 
   /** Appends the entry that seals the shard, or the entry that ends its standby (rsm/seal.ts). */
   changeSeal(shardId: ShardId, change: "seal" | "activate", options?: CallOptions): RequestState {
     const { request, replica } = this.#open("barrier", shardId, options);
     const command = change === "seal" ? SEAL_COMMAND : ACTIVATE_COMMAND;
-    if (replica?.isSealed === true) request.settle({ code: "completed", index: replica.rsm.seal.sealedAt });
+    if (replica?.rsm.seal.sealedAt) request.settle({ code: "completed", index: replica.rsm.seal.sealedAt });
     else if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [command]));
     return request;
   }

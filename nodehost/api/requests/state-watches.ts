@@ -28,7 +28,6 @@ import type { Index, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { CallLimiter } from "../../../shared/types/shard-limits.js";
 import { WATCH_ANSWER_UNCHANGED, type WatchedValue, type WatchTrigger } from "../../../shared/types/watched-value.js";
 import type { Replica } from "../../engine/index.js";
-import { shardSealedError } from "../../rsm/index.js";
 import type { CallOptions } from "../options/call-options.js";
 import { awaitRequestCompletion, type ShardCalls } from "./shard-calls.js";
 
@@ -385,7 +384,9 @@ export class StateWatches {
     this.#watched.set(replica, watched);
     replica.onStateChange = () => {
       watched.changes += 1;
-      if (replica.isSealed) endAll(watched, shardSealedError(replica.shardId));
+      // A watch outlasts the freeze of a split, which may be aborted.
+      const { seal, retirement } = replica.rsm;
+      if (seal.sealedAt !== 0 || retirement !== undefined) endAll(watched, replica.closedError());
       for (const reader of replica.working ? awake : readers) reader.onStateChange();
     };
     return watched;

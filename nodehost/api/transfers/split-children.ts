@@ -1,34 +1,43 @@
 /**
  * Creates the local replicas of a split's new shards (the children) from the local replica of the shard that is split
  * (the parent). The parent must be sealed, so that its state is final; see docs/internals/splitting.md. That state is
- * read once, and is streamed into the first snapshots of all children.
+ * read once, and is streamed into the first snapshots of all children. Objects are divided on the way. The children of any
+ * other state machine get the whole state and the sessions, and drop their sibling's keys when they start (rsm/retain.ts).
  *
  * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced
  * before its record is appended; without the record the replica does not exist.
  */
 import { defined } from "../../../shared/assert.js";
 import { OpError } from "../../../shared/errors.js";
+import type { SnapshotMeta } from "../../../shared/raft/message.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { ReplicaSettings } from "../../../shared/types/host-request.js";
 import type { Index, ShardId } from "../../../shared/types/ids.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { NewChild, SplitReport } from "../../../shared/types/split.js";
-import { completeReplicaConfig, type StoppedShardStorage } from "../../engine/index.js";
+import { completeReplicaConfig, type Replica, type StoppedShardStorage, statedSizeOf } from "../../engine/index.js";
 import type { BootstrapRecord } from "../../logdb/port.js";
-import { SnapshotReader, type SnapshotSink } from "../../rsm/index.js";
+import {
+  NEVER_SPLIT,
+  type SnapshotHeader,
+  SnapshotReader,
+  type SnapshotSink,
+  type SplitState,
+} from "../../rsm/index.js";
 import type { Parts } from "../parts/parts.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
+
+/** A replica's phase in a split. `sealedIndex` is the log index at which the new shards begin. */
+export type LocalSplit = SplitReport & { readonly sealedIndex: Index };
 
 /**
  * Functions that the replicated objects provide for splits. A host uses them to read the phase of a shard's split, and
  * to build the snapshots of the new shards.
  */
 export interface ObjectShardSplitter {
-  /**
-   * Returns the state of the shard's split. Undefined unless a replica with objects runs here. `sealedIndex` is the log
-   * index at which the new shards begin.
-   */
-  splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
+  /** Returns the state of the shard's split. Undefined unless a replica with objects runs here. */
+  splitOf(shardId: ShardId): LocalSplit | undefined;
   /**
    * Describes the backlog of outgoing messages that would delay the shard's split, if any. A shard is sealed (its state
    * is final) only when those messages are delivered. Only the runner knows the backlog.
@@ -54,6 +63,15 @@ interface Birth {
   readonly request: CreateChildReplicasRequest;
   readonly parent: BootstrapRecord;
   readonly index: Index;
+  /** The parent's snapshot. Set unless the parent has objects, whose payload says everything. */
+  readonly whole:
+    | { readonly meta: SnapshotMeta; readonly header: SnapshotHeader; readonly sessions: Uint8Array | undefined }
+    | undefined;
+}
+
+interface SplittingHost {
+  readonly objects: { readonly splits?: ObjectShardSplitter } | undefined;
+  splitOf(shardId: ShardId): LocalSplit | undefined;
 }
 
 const FIRST_TERM = 1;
@@ -61,45 +79,84 @@ const FIRST_TERM = 1;
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
 /**
+ * Returns the phase of a custom or key-value state machine. Masters split only the shards that report a phase. So there is none
+ * without `retain`, or while a replica of an earlier version might ignore the freeze.
+ */
+export function machineSplitOf({ rsm }: Replica, featureLevel: number): LocalSplit | undefined {
+  const maySplit =
+    Reflect.get(rsm.machine ?? {}, "retain") !== undefined && featureLevel >= REQUIRED_FEATURE_LEVELS.commandsOf12;
+  if (rsm.seal.split === undefined && !maySplit) return undefined;
+  const { splitId, phase, index, children } = rsm.seal.split ?? NEVER_SPLIT;
+  const machine = !rsm.onDisk ? "memory" : statedSizeOf(rsm.machine) === undefined ? "diskOfUnknownSize" : "disk";
+  return { splitId, phase, machine, sealedIndex: index, ...(children.length > 0 && { children }) };
+}
+
+/**
  * Stores the local replicas of a split's new shards, without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless
  * the local replica of the parent shard is sealed, which means that its state is final.
  */
 export async function storeChildReplicas(
   parts: Parts,
-  objects: ObjectShardSplitter,
+  host: SplittingHost,
   request: CreateChildReplicasRequest,
 ): Promise<void> {
-  const { parentShardId: shardId, splitId, children } = request;
+  const { parentShardId: shardId, splitId } = request;
   const { engine, logDb, env } = parts;
-  const [replica, split] = [engine.replica(shardId), objects.splitOf(shardId)];
+  const children = request.children.filter((child) => logDb.state(child) === undefined);
+  const [replica, split] = [engine.replica(shardId), host.splitOf(shardId)];
   const parent = replica && logDb.state({ shardId, replicaId: replica.replicaId })?.bootstrap;
   if (replica === undefined || parent === undefined || split?.splitId !== splitId || split.phase !== "sealed") {
     throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not sealed for split ${splitId}`);
   }
-  const birth = { parts, request, parent, index: split.sealedIndex };
-  const stream = await replica.rsm.streamSnapshot(new AbortController().signal, true);
+  const objects = split.machine === undefined ? host.objects?.splits : undefined;
+  // A custom state machine in memory may add files to its snapshot, and need not support a stream beside a save.
+  const stream = await (split.machine === "memory"
+    ? replica.snapshotter.open({})
+    : replica.rsm.streamSnapshot(new AbortController().signal, true));
+  const reader = new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`);
   async function* whileWanted(): Chunks {
-    for await (const chunk of new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`).payload()) {
-      const now = objects.splitOf(shardId);
+    for await (const chunk of reader.payload()) {
+      const now = host.splitOf(shardId);
       if (now?.splitId !== splitId || now.phase === "open") throw new OpError("DL_ERR_CANCELED", "the split has ended");
       // Copy the chunk: the stream reuses its buffer, while a child may still hold the chunk.
       yield new Uint8Array(chunk);
     }
   }
   const shared = new SharedChunks(whileWanted(), children.length);
-  const store = (child: NewChild): Promise<void> =>
-    engine
-      .whileStopped(child.shardId, (place) =>
-        land(birth, place, child, objects.childPayload(shared.read(), { ...child, splitId })),
-      )
-      .catch((error: unknown) => shared.fail(error));
-  await Promise.all(children.map(store));
-  await stream.close();
+  try {
+    const whole = objects === undefined ? { meta: stream.meta, ...(await reader.head()) } : undefined;
+    const birth = { parts, request, parent, index: split.sealedIndex, whole };
+    const store = (child: NewChild): Promise<void> =>
+      engine
+        .whileStopped(child.shardId, (place) =>
+          land(birth, place, child, objects?.childPayload(shared.read(), { ...child, splitId }) ?? shared.read()),
+        )
+        .catch((error: unknown) => shared.fail(error));
+    await Promise.all(children.map(store));
+  } finally {
+    await stream.close();
+  }
   shared.throwIfFailed();
 }
 
+/**
+ * Returns the split state with which the child of a custom or key-value state machine begins. It has the term of the freeze, so
+ * the terms that `whileLeader` sees keep rising.
+ */
+function bornStateOf(
+  { seal }: SnapshotHeader,
+  { splitId, children }: CreateChildReplicasRequest,
+  own: NewChild,
+): SplitState {
+  const frozen = seal?.split;
+  if (frozen?.splitId !== splitId || frozen.phase !== "sealed")
+    throw new OpError("DL_ERR_CANCELED", "the split has ended");
+  const parent = { firstSlot: children[0]?.firstSlot ?? 0, lastSlot: children.at(-1)?.lastSlot ?? 0 };
+  return { ...frozen, phase: "born", slots: { own, parent } };
+}
+
 async function land(
-  { parts, request, parent, index }: Birth,
+  { parts, request, parent, index, whole }: Birth,
   place: StoppedShardStorage,
   child: NewChild,
   payload: Chunks,
@@ -112,16 +169,27 @@ async function land(
   const { incomplete } = parts.logDb.recovery();
   if (incomplete !== undefined) throw new OpError("DL_ERR_DATA_LOST", `${name} may have been here: ${incomplete}`);
   const { kind, app } = parent;
-  const disk = kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined;
-  const header = { shardId, replicaId, index, term: FIRST_TERM, membership, disk };
-  const meta = await place.snapshots.create(header, (sink) => writeBehind(payload, sink), new AbortController().signal);
+  const disk = whole?.header.disk ?? (kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined);
+  const split = whole && bornStateOf(whole.header, request, child);
+  const term = split?.term ?? FIRST_TERM;
+  const seal = split && { sealedAt: 0, isStandby: false, split };
+  const meta = await place.snapshots.create(
+    { shardId, replicaId, index, term, membership, disk, seal },
+    async (sink, files) => {
+      await writeBehind(payload, sink);
+      for (const file of whole?.header.hasFiles ? await place.snapshots.files(whole.meta) : [])
+        await files.addFile(file.fileId, file.path, file.metadata);
+    },
+    new AbortController().signal,
+    whole?.sessions,
+  );
   const { assumeNew: _, ...config } = completeReplicaConfig({ shardId, replicaId, ...request.settings, managed: true });
   await place.append({
     shardId,
     replicaId,
     bootstrap: { join: true, kind, app, initial: emptyMembership(), config: JSON.stringify(config) },
     snapshot: { meta, reset: true },
-    hardState: { term: FIRST_TERM, vote: 0, commit: index },
+    hardState: { term, vote: 0, commit: index },
   });
 }
 

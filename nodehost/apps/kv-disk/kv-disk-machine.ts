@@ -13,7 +13,15 @@ import { APPLIES_COMMAND_BATCHES, decodeCommandBatch } from "../../../shared/cod
 import { asBytes } from "../../../shared/input/input-bytes.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
-import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
+import type {
+  App,
+  KeyFilter,
+  OnDiskStateMachine,
+  Result,
+  SmEntry,
+  SnapshotSink,
+  SnapshotSource,
+} from "../../rsm/index.js";
 import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state-machine.js";
 import { decodeKvQuery } from "../kv/kv-codec.js";
 import {
@@ -26,7 +34,7 @@ import {
   kvCommandsOf,
 } from "../kv/kv-commands.js";
 import type { KvOptions } from "../kv/kv-machine.js";
-import { KV_OPTIONS } from "../kv/kv-machine.js";
+import { KV_OPTIONS, KV_RETAIN_STEP_PAIRS, pauseRetaining } from "../kv/kv-machine.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
 import { KvDiskTable, KvDiskTableView } from "./pair-table.js";
@@ -231,14 +239,37 @@ export class KvDiskMachine implements OnDiskStateMachine {
       for (let at = 0; at < body.length; at += FEED_BYTES) {
         signal.throwIfAborted();
         decoder.feed(body.subarray(at, at + FEED_BYTES));
-        if (waiting.bytes >= REPLACE_BYTES || table.exceedsBudget(waiting.bytes, waiting.pageBytes))
-          await table.replace(waiting.takeAll());
+        if (waiting.isDue(table)) await table.replace(waiting.takeAll());
         await this.#options.giveWay?.();
       }
     }
     await table.replace(waiting.takeAll());
     checkKvSnapshot({ count: table.size, hash: table.hash() }, decoder.finish());
     await table.endReplace(head.index);
+  }
+
+  /**
+   * Writes the kept pairs anew, in their order. Deleting the others would take longer, and leave every page half empty.
+   * After a crash the table is empty, and the host restores the snapshot again.
+   */
+  async retain(keeps: KeyFilter, signal: AbortSignal): Promise<void> {
+    const table = this.#openedTable();
+    const view = table.view();
+    try {
+      const waiting = new WaitingPairs();
+      let visited = 0;
+      await table.beginReplace();
+      for (const pair of view.pairs()) {
+        if (pair !== undefined && keeps(Buffer.from(pair.key, "latin1")))
+          waiting.add(pair.key, Buffer.from(pair.value, "latin1"));
+        if (waiting.isDue(table)) await table.replace(waiting.takeAll());
+        if (++visited % KV_RETAIN_STEP_PAIRS === 0) await pauseRetaining(keeps, signal);
+      }
+      await table.replace(waiting.takeAll());
+      await table.endReplace(view.index);
+    } finally {
+      view.close();
+    }
   }
 
   async close(): Promise<void> {
@@ -274,6 +305,10 @@ class WaitingPairs {
     this.#pairs.push({ key, value: Buffer.from(value) });
     this.bytes += key.length + value.length;
     this.pageBytes += estimateBytesCopiedForSnapshotRecord(key.length, value.length);
+  }
+
+  isDue(table: KvDiskTable): boolean {
+    return this.bytes >= REPLACE_BYTES || table.exceedsBudget(this.bytes, this.pageBytes);
   }
 
   takeAll(): readonly { readonly key: string; readonly value: Buffer }[] {

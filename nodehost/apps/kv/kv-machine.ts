@@ -11,7 +11,16 @@ import { FUNCTION, OptionTable } from "../../../shared/input/option-table.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
 import { REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
-import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
+import type {
+  App,
+  ConcurrentStateMachine,
+  KeyFilter,
+  Result,
+  SlotFilter,
+  SmEntry,
+  SnapshotSink,
+  SnapshotSource,
+} from "../../rsm/index.js";
 import {
   answerKvQuery,
   applyKvCommand,
@@ -33,6 +42,15 @@ export interface KvOptions {
    * not needed on a NodeHost, because the host paces snapshots.
    */
   readonly giveWay?: () => Promise<void>;
+}
+
+/** `retain` visits this many pairs in about a millisecond. */
+export const KV_RETAIN_STEP_PAIRS = 512;
+
+/** Lets the host do other work between two steps of `retain`. */
+export function pauseRetaining(keeps: KeyFilter, signal: AbortSignal): Promise<void> | undefined {
+  signal.throwIfAborted();
+  return (keeps as Partial<SlotFilter>).nextStep?.();
 }
 
 /** The app `kv`, which keeps its pairs in memory. */
@@ -92,6 +110,14 @@ export class KvMachine implements ConcurrentStateMachine {
     // Drop the old pairs first, because the heap may not hold both states. No read runs until the recovery ends.
     this.#store = new KvStore();
     await readKvSnapshot(this.#store, source, { signal, giveWay: this.#options.giveWay });
+  }
+
+  async retain(keeps: KeyFilter, signal: AbortSignal): Promise<void> {
+    let visited = 0;
+    for (const key of this.#store.keys()) {
+      if (!keeps(Buffer.from(key, "latin1"))) this.#store.delete(key);
+      if (++visited % KV_RETAIN_STEP_PAIRS === 0) await pauseRetaining(keeps, signal);
+    }
   }
 
   /** @internal */

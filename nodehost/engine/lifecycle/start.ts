@@ -166,6 +166,8 @@ async function makeReplica(spec: MadeSpec, found: RecoveredReplica, deps: Replic
   const link = new ReplicaLink(config, deps);
   const rsm = makeRsm(spec, found, deps, link);
   await rsm.start(found, spec.signal ?? new AbortController().signal);
+  // A crash may have kept the snapshotter from removing the files of a retired shard.
+  if (rsm.retirement !== undefined) await rsm.retirement.then(() => deps.machines.remove(key));
   const from = Math.max(found.first, rsm.applied + 1);
   const blocks = await readAll(deps, found, from);
   const raft = new Raft({
@@ -335,8 +337,8 @@ class ReplicaLink implements RsmListener, LogReadListener {
     this.replica?.onResult(sequence, index, result);
   }
 
-  onSealed(): void {
-    this.replica?.onSealed();
+  onSealChanged(): void {
+    this.replica?.onSealChanged();
   }
 
   onDamaged(): void {

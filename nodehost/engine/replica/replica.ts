@@ -22,7 +22,7 @@ import {
 } from "../../../shared/types/membership.js";
 import { type ApplyTrouble, applyTroubleText, unreadyText } from "../../../shared/types/replica-report.js";
 import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../../raft/types.js";
-import { type EntryRejection, shardSealedError } from "../../rsm/index.js";
+import { type EntryRejection, isClosed, shardClosedError } from "../../rsm/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmListener } from "../../rsm/types.js";
 import type { UnsequencedProposal } from "../admission/held-proposals.js";
@@ -115,8 +115,8 @@ export class Replica
   readonly watched = new ReplicaQuiescenceState();
   /** Reason why this replica no longer works, or empty. A replica with a fault only waits to be stopped. */
   fault = "";
-  /** True once the replica has applied its shard's seal (rsm/seal.ts). */
-  isSealed: boolean;
+  /** True while the shard takes no commands and reads, because of its seal or a split (rsm/seal.ts). */
+  isClosed: boolean;
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
   hold = "";
   /** Set while the replica does not keep up with its shard, or is damaged. Only apply-monitor.ts changes it. */
@@ -167,7 +167,7 @@ export class Replica
     this.app = parts.app;
     this.raft = parts.raft;
     this.rsm = parts.rsm;
-    this.isSealed = parts.rsm.seal.sealedAt !== 0;
+    this.isClosed = isClosed(parts.rsm.seal);
     this.#deps = deps;
     this.#applyLoop = new ApplyLoop(parts.rsm, this, deps);
     this.#routes = new Routes(deps.send);
@@ -428,7 +428,9 @@ export class Replica
     session?: EntrySession,
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
-    if (this.isSealed && type === EntryType.Application) return shardSealedError(this.shardId, request.repeats);
+    // During a split, a proposal of a session enters the log, because it may be a retry that the shard can answer.
+    if (this.isClosed && type === EntryType.Application && (session === undefined || this.rsm.seal.sealedAt !== 0))
+      return this.closedError(request.repeats);
     if (this.trouble !== undefined && this.#isTurnedAway(request, type)) return this.stalledError();
     const tracker = this.#tracker();
     const { admission } = this;
@@ -466,7 +468,7 @@ export class Replica
   }
 
   read(request: RequestState): OpError | undefined {
-    if (this.isSealed && !request.readsSealed) return shardSealedError(this.shardId);
+    if (this.isClosed && !request.readsSealed) return this.closedError();
     const refusal = this.serving ? this.#tracker().readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
     if (this.trouble !== undefined && this.#isTurnedAway(request)) return this.stalledError();
@@ -620,14 +622,20 @@ export class Replica
 
   onRejected(sequence: number, _index: Index, code: EntryRejection): void {
     this.#requests?.passed(sequence);
-    this.#requests?.proposals.refuse(sequence, code);
+    this.#requests?.proposals.refuse(sequence, code, this.rsm.seal);
   }
 
-  /** Fails the open reads, before any of them is released at an index that includes the seal. */
-  onSealed(): void {
-    this.isSealed = true;
-    const error = shardSealedError(this.shardId);
+  /** If the shard is closed, fails the open reads, before any of them is released at an index that includes that change. */
+  onSealChanged(): void {
+    this.isClosed = isClosed(this.rsm.seal);
+    this.snapshotter.onSealChanged();
+    if (!this.isClosed) return;
+    const error = this.closedError();
     for (const request of this.#requests?.reads.open() ?? []) if (!request.readsSealed) request.fail("rejected", error);
+  }
+
+  closedError(mayBeApplied = false): OpError {
+    return shardClosedError(this.shardId, this.rsm.seal, mayBeApplied);
   }
 
   /** Logs that the state machine's data is damaged, and schedules the replica so that apply-monitor.ts checks it. */

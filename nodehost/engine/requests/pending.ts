@@ -8,7 +8,7 @@ import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.
 import { LazyMap } from "../../../shared/collections/lazy-map.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
-import { type EntryRejection, shardSealedError } from "../../rsm/index.js";
+import { type EntryRejection, shardClosedError, UNSEALED } from "../../rsm/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type RequestCode, type RequestResult, type RequestState, requestTimeoutError } from "./requests.js";
 
@@ -115,12 +115,14 @@ export class PendingProposals {
     for (let i = 0; i < count; i++) this.#take(firstSequence + i);
   }
 
-  /** Called when the client session or the shard's seal refuses the command. */
-  refuse(sequence: number, code: EntryRejection): void {
+  /** Called when the client session, the shard's seal or a split refuses the command. */
+  refuse(sequence: number, code: EntryRejection, seal = UNSEALED): void {
     const request = this.#take(sequence);
     if (code === "DL_ERR_SHARD_SEALED") {
-      // The seal can lie between two blocks of one batch.
-      request?.fail("rejected", shardSealedError(request.shardId, request.repeats || sequence > request.firstSequence));
+      if (request === undefined) return;
+      // A seal or a freeze can lie between two blocks of one batch, and so can the thaw of an aborted split.
+      const isPartial = seal.sealedAt === 0 ? request.count > 1 : sequence > request.firstSequence;
+      request.fail("rejected", shardClosedError(request.shardId, seal, request.repeats || isPartial));
       return;
     }
     if (code === "DL_ERR_SESSION_RESULT_LOST") {

@@ -353,6 +353,16 @@ export class Snapshotter {
     this.#replica.ready();
   }
 
+  /**
+   * Makes a snapshot due at the end of a split. The newest one still has the data that a retired shard has given away, or
+   * that a child has dropped.
+   */
+  onSealChanged(): void {
+    const { split } = this.#replica.rsm.seal;
+    const isChild = split?.phase === "open" && this.#newest?.index === split.index;
+    if (isChild || split?.phase === "retired") this.#nextAt = 0;
+  }
+
   /** Records that the next append replaces the log with this snapshot from the leader. */
   installing(meta: SnapshotMeta): void {
     this.#installedIndex = Math.max(this.#installedIndex, meta.index);
@@ -438,10 +448,14 @@ export class Snapshotter {
   }
 
   #prune(meta: SnapshotMeta, kept: number = LIMITS.snapshotsKeptMax, isAnnounced = true): Promise<void> | undefined {
-    const { shardId, replicaId, config } = this.#replica;
+    const { shardId, replicaId, config, rsm } = this.#replica;
     if (config.isWitness) return undefined;
-    const { snapshots, events } = this.#deps;
-    const pruned = snapshots.prune(shardId, replicaId, meta, kept).then(
+    const { snapshots, events, machines } = this.#deps;
+    // A retired shard needs neither an older snapshot nor the files of its state machine, once `meta` records that.
+    const retirement = meta.index >= (rsm.seal.split?.index ?? 0) ? rsm.retirement : undefined;
+    const prune = (count: number): Promise<void> => snapshots.prune(shardId, replicaId, meta, count);
+    const removal = retirement?.then(() => machines.remove(this.#replica)).then(() => prune(1)) ?? prune(kept);
+    const pruned = removal.then(
       () => (isAnnounced ? events({ type: "snapshotCompacted", shardId, replicaId, index: meta.index }) : undefined),
       (error: unknown) => this.#warn(error, "removing old snapshots failed"),
     );

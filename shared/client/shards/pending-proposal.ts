@@ -7,7 +7,7 @@
  */
 import { decodeBatchedResults, encodeCommandBatch } from "../../codec/command-batch.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
-import type { TimeMs } from "../../types/ids.js";
+import type { ShardId, TimeMs } from "../../types/ids.js";
 import type { ProposeAnswer } from "../hosts/host-client.js";
 import type { SeriesWindow } from "./series-window.js";
 import { mayRetryInSession } from "./session-calls.js";
@@ -30,6 +30,8 @@ export class PendingProposal {
   /** The session in which the proposal has `seriesId`. Undefined while it has no series. */
   window: SeriesWindow | undefined;
   seriesId = 0;
+  /** Set once the proposal has followed a split, to a shard that has inherited its session. */
+  childShardId: ShardId | undefined;
   /** The host that has the proposal. Undefined before it is sent, and once an attempt has failed. */
   address: string | undefined;
   /** The last error, while the proposal is parked. Its outcome covers all attempts. */

@@ -7,6 +7,7 @@
  *
  * Invariants:
  * - A write gets another series id only if no attempt can have been applied.
+ * - A write that may have been applied moves to another shard only after a split, and keeps its session and series id.
  * - A window is so narrow that the shard keeps the result of each series until it is confirmed.
  * - Ordered proposals keep their order through a failover. Only the oldest retries by itself. A later one is sent only to
  *   the host that has all proposals before it, and if it fails, it is parked until they have ended.
@@ -30,7 +31,8 @@ import { PendingProposal } from "./pending-proposal.js";
 import { noHostError } from "./retrying-call.js";
 import { SeriesWindow } from "./series-window.js";
 import { isSessionGone, mayRetryInSession, type SessionCalls } from "./session-calls.js";
-import { BATCH_WEIGHT_MAX, Write, WriteQueue } from "./write-queue.js";
+import type { EndedShard } from "./target-follower.js";
+import { BATCH_WEIGHT_MAX, type ChildFinder, Write, WriteQueue } from "./write-queue.js";
 
 /** The most sessions that one `PipelinedSession` opens on its shard. */
 export const SESSIONS_MAX = 4;
@@ -105,10 +107,15 @@ export class PipelinedSession {
   }
 
   /** The timeout covers the wait for a session, and all attempts. */
-  propose(command: BatchedCommand, options: ClientCallOptions | undefined): Promise<ProposeAnswer> {
+  propose(
+    command: BatchedCommand,
+    options: ClientCallOptions | undefined,
+    findChild?: ChildFinder,
+  ): Promise<ProposeAnswer> {
     this.#unresolved = undefined;
     const nowMs = this.#calls.env.now();
     const write = new Write(this.#shardId, command, options, nowMs);
+    write.findChild = findChild;
     // An ordered write waits for the end of this event loop iteration, so that the writes of the iteration share a batch.
     const isDue = !this.#isOrdered && this.#queue.isEmpty;
     if (write.signal?.aborted === true) write.reject(new OpError("DL_ERR_ABORTED"));
@@ -223,7 +230,10 @@ export class PipelinedSession {
 
   async #send(proposal: PendingProposal, startMs: TimeMs): Promise<void> {
     const { command, signal } = proposal;
-    const session = defined(proposal.window, "a proposal has a series").stateOf(proposal.seriesId);
+    const session = defined(proposal.window, "a proposal has a series").stateOf(
+      proposal.seriesId,
+      proposal.childShardId,
+    );
     const timeoutMs = Math.max(1, Math.ceil(proposal.endMs - startMs));
     let attempts = 0;
     let mustWait = false;
@@ -248,9 +258,28 @@ export class PipelinedSession {
       const answer = await this.#calls.propose({ session, command, onAttempt, stallMs }, limit, again);
       this.#onAnswer(proposal, answer, attempts === 1 ? startMs : undefined);
     } catch (error) {
+      const findChild = proposal.isUncertain && hasErrorReason(error, "wasSplit") && proposal.writes[0]?.findChild;
+      if (findChild && isOpError(error))
+        return await this.#follow(proposal, findChild, { shardId: session.shardId, error });
       this.#onError(proposal, proposal.explain(error), mustWait);
     }
     this.#schedule();
+  }
+
+  /** Repeats a proposal on a child of its shard, which knows whether the parent has applied it. */
+  async #follow(proposal: PendingProposal, findChild: ChildFinder, parent: EndedShard): Promise<void> {
+    const { endMs, signal } = proposal;
+    const { env } = this.#calls;
+    try {
+      proposal.childShardId = await findChild(parent, {
+        timeoutMs: Math.max(1, endMs - env.now()),
+        ...(signal && { signal }),
+      });
+    } catch (error) {
+      this.#onError(proposal, proposal.explain(error), false);
+      return this.#schedule();
+    }
+    await this.#send(proposal, env.now());
   }
 
   /** `sentMs` is undefined if the proposal was retried, so that its latency says nothing about the shard's queue. */
@@ -276,7 +305,8 @@ export class PipelinedSession {
     const isGone = isSessionGone(error);
     const isRejected = isOpError(error) && error.outcome === "rejected";
     proposal.address = undefined;
-    if (isGone) this.#windows = this.#windows.filter((other) => other !== window);
+    if (isGone && proposal.childShardId === undefined)
+      this.#windows = this.#windows.filter((other) => other !== window);
     if (isRejected) {
       window?.giveBack(proposal.seriesId);
       proposal.window = undefined;

@@ -47,8 +47,8 @@ export class SeriesWindow {
   }
 
   /** The state with which a series is proposed. A series that has ended can be repeated until a later one is proposed. */
-  stateOf(seriesId: number): SessionState {
-    const { shardId, clientId } = this.#opened;
+  stateOf(seriesId: number, shardId = this.#opened.shardId): SessionState {
+    const { clientId } = this.#opened;
     return { shardId, clientId, seriesId, respondedTo: Math.min(this.#respondedTo, seriesId - 1) };
   }
 

@@ -26,6 +26,7 @@ import { canRetryOnAnotherHost } from "../../retries/retry.js";
 import type { DeploymentRef } from "../../types/deployment.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
+import { shardWasSplitError } from "../../types/split.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import {
@@ -120,6 +121,8 @@ export class ShardClient {
   /** The application may have the shard ids up to this one from a former deployment. */
   #highestFormerShardId: ShardId = 0;
   readonly #hosts: ClientViewOfHosts;
+  /** For all calls but those of objects, which a retired shard forwards. The others need not wait for such a shard. */
+  readonly #machineHosts: ClientViewOfHosts;
   readonly #watchQueue: WatchQueue;
   /** Moves the calls that name their shard or keyspace to a replacement. @internal */
   readonly follower: TargetFollower;
@@ -156,6 +159,11 @@ export class ShardClient {
     const known = access ?? (isRegistry(route) ? route.access : {});
     this.#access = Access.of(known);
     this.#hosts = this.#createHosts(clientEnvOf(this.#access));
+    const deletionOf = (shardId: ShardId): OpError | undefined =>
+      isRegistry(route) && route.shards.get(shardId)?.retiredSlots
+        ? shardWasSplitError(shardId)
+        : this.#hosts.deletionOf?.(shardId, true);
+    this.#machineHosts = { ...this.#hosts, deletionOf };
     this.#watchQueue = new WatchQueue(this.#hosts.env, canRetryRead);
     this.follower = new TargetFollower(this.#hosts.env);
     this.#ranking = new HostRanking(this.#hosts.env);
@@ -355,7 +363,8 @@ export class ShardClient {
       throw new OpError("DL_ERR_INVALID_OPERATION", "only a ShardClient on a ShardRegistry can find a keyspace");
     }
     const client: OpenedKeyspacesOptions["client"] = {
-      propose: (shardId, bytes, limit) => this.#sessionOf(shardId, "keyspace").propose({ bytes, weight: 1 }, limit),
+      propose: (shardId, bytes, limit, findChild) =>
+        this.#sessionOf(shardId, "keyspace").propose({ bytes, weight: 1 }, limit, findChild),
       read: (shardId, query, limit) => this.#read(shardId, query, limit),
       watch: (shardId, query, limit) => this.#watch(shardId, query, limit, "name"),
     };
@@ -432,11 +441,10 @@ export class ShardClient {
   #sessionCalls(shardId: ShardId, forBatches = false): SessionCalls {
     const epoch = this.#epoch;
     // A session belongs to the deployment in which it was opened.
-    const send = <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> =>
-      epoch === this.#epoch ? this.#try(shardId, limit, attempt) : Promise.reject(deploymentChangedError());
+    const send = <T>(limit: ClientCallOptions | undefined, attempt: AttemptPolicy<T>, to = shardId): Promise<T> =>
+      epoch === this.#epoch ? this.#try(to, limit, attempt) : Promise.reject(deploymentChangedError());
     const firstHost = (): HostClient | undefined =>
       this.#knownHostsOf(shardId, "leader").find(({ connection }) => !connection.liveness.isSilent());
-    const onAnswer = ({ leader }: ProposeAnswer): void => this.#learnLeader(shardId, leader);
     return {
       env: this.#hosts.env,
       open: (limit, again) =>
@@ -456,19 +464,23 @@ export class ShardClient {
           again,
         }),
       propose: ({ session, command, onAttempt, stallMs }, limit, again) =>
-        send(limit, {
-          call: (host, timeoutMs, { parent }) => {
-            onAttempt(host.address);
-            const options = Object.assign(attemptOptions(timeoutMs, limit, parent), { session });
-            return host.sendProposal(shardId, command, options);
+        send(
+          limit,
+          {
+            call: (host, timeoutMs, { parent }) => {
+              onAttempt(host.address);
+              const options = Object.assign(attemptOptions(timeoutMs, limit, parent), { session });
+              return host.sendProposal(session.shardId, command, options);
+            },
+            onAnswer: ({ leader }) => this.#learnLeader(session.shardId, leader),
+            // The client cannot see whether a separate gRPC call advances in its host's queue, so a large proposal stays
+            // until its host is silent or ends it. Repeating it would add its bytes to a log that may be the bottleneck.
+            limitMs: command.length > STREAMED_BYTES_MAX ? Number.POSITIVE_INFINITY : HOST_SILENCE_TIMEOUT_MS,
+            stallMs,
+            again,
           },
-          onAnswer,
-          // The client cannot see whether a separate gRPC call advances in its host's queue, so a large proposal stays
-          // until its host is silent or ends it. Repeating it would add its bytes to a log that may be the bottleneck.
-          limitMs: command.length > STREAMED_BYTES_MAX ? Number.POSITIVE_INFINITY : HOST_SILENCE_TIMEOUT_MS,
-          stallMs,
-          again,
-        }),
+          session.shardId,
+        ),
       close: (session, limit, again) =>
         send(limit, {
           call: (host, ms, { parent }) => host.closeSession(session, attemptOptions(ms, limit, parent)),
@@ -673,7 +685,7 @@ export class ShardClient {
   };
 
   #try<T>(shardId: ShardId, options: ClientCallOptions | undefined, attempt: AttemptPolicy<T>): Promise<T> {
-    return new RetryingCall(this.#hosts, shardId, options?.signal, attempt).run(
+    return new RetryingCall(this.#machineHosts, shardId, options?.signal, attempt).run(
       options?.timeoutMs ?? DEFAULT_TIMEOUT_MS,
     );
   }

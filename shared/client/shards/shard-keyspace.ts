@@ -2,8 +2,8 @@
  * Implements the keyspaces of a ShardClient. This module sends each call to the shard that has the call's key.
  * Each key hashes to a slot, and each shard has a range of slots.
  *
- * Invariant: the shard of a key is looked up for every call, because a restore gives the slots to new shards while the
- * old ones may still answer.
+ * Invariant: the shard of a key is looked up for every call, because a split or a restore gives the slots to new shards
+ * while the old ones may still answer.
  */
 
 import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
@@ -21,6 +21,7 @@ import { SHARD_READ_OPTIONS, SHARD_WATCH_OPTIONS } from "./read-options.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { SlotMap } from "./slot-map.js";
 import type { ShardTarget, TargetFollower } from "./target-follower.js";
+import type { ChildFinder } from "./write-queue.js";
 
 /**
  * The shards of a keyspace that runs a custom state machine, addressed by key. `ShardClient.keyspace` returns it. The key
@@ -41,9 +42,9 @@ import type { ShardTarget, TargetFollower } from "./target-follower.js";
  */
 export interface ShardKeyspace {
   readonly name: string;
-  /** The current shards, in the order of their slots (each key hashes to one slot). A restore replaces them. */
+  /** The current shards, in the order of their slots (each key hashes to one slot). Splits and restores replace them. */
   readonly shardIds: readonly ShardId[];
-  /** The shard that has the key now. Do not cache the result: after a restore, the old shard may still be running. */
+  /** The shard that has the key now. Do not cache the result, because a split or a restore changes it. */
   shardOf(key: string): ShardId;
   /**
    * Proposes a command to the key's shard, and retries it in a session until `timeoutMs`. The command is applied at most
@@ -73,7 +74,12 @@ type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
 export interface OpenedKeyspacesOptions {
   readonly client: {
     /** Proposes in a session. */
-    propose(shardId: ShardId, command: Uint8Array, options: ClientCallOptions | undefined): Promise<ProposeAnswer>;
+    propose(
+      shardId: ShardId,
+      command: Uint8Array,
+      options: ClientCallOptions | undefined,
+      findChild: ChildFinder,
+    ): Promise<ProposeAnswer>;
     read(shardId: ShardId, query: Uint8Array, options?: ShardReadOptions): Promise<Uint8Array | undefined>;
     watch(shardId: ShardId, query: Uint8Array, options: WatchOptions): Watch;
   };
@@ -134,7 +140,10 @@ class RoutedKeyspace implements ShardKeyspace {
       CALL_OPTIONS.check("propose", options);
       const command = copyInputBytes(given, "command");
       const { client, follower } = this.#owner.parts;
-      return follower.call(this.#targetOf(key), options, (shardId, limit) => client.propose(shardId, command, limit));
+      const findChild: ChildFinder = (parent, limit) => follower.next(this.#heirOf(parent.shardId, key), limit, parent);
+      return follower.call(this.#targetOf(key), options, (shardId, limit) =>
+        client.propose(shardId, command, limit, findChild),
+      );
     } catch (error) {
       return Promise.reject(error);
     }
@@ -164,6 +173,18 @@ class RoutedKeyspace implements ShardKeyspace {
     return new SlotTarget(this.#owner.slots, this.name, slotOfKey(key));
   }
 
+  /** Unlike `#targetOf`, this leads only to descendants of `parent`, and not to a restored keyspace that takes the name. */
+  #heirOf(parent: ShardId, key: string): ShardTarget {
+    const { slots } = this.#owner;
+    const known = (): ShardId => (slots.isRetired(parent) ? slots.locate(parent, key) : parent);
+    return {
+      known,
+      find: async () => known(),
+      subscribe: (listener) => slots.subscribe(listener),
+      followsSplits: true,
+    };
+  }
+
   #shardAt(slot: number): ShardId {
     const shardId = this.#owner.slots.known(slot, this.name);
     if (shardId !== undefined) return shardId;
@@ -176,6 +197,7 @@ class RoutedKeyspace implements ShardKeyspace {
 
 /** The shard that has one slot of a keyspace. */
 class SlotTarget implements ShardTarget {
+  readonly followsSplits = true;
   readonly #slots: SlotMap;
   readonly #keyspace: string;
   readonly #slot: number;

@@ -2,10 +2,11 @@
  * Lets calls and watches follow a name, or a key of a keyspace, to the shard that replaces the current one.
  *
  * Invariant: a call moves to another shard only after the outcome `rejected`. The new shard cannot recognize a retry of
- * what the old shard has applied, so a write with an unknown outcome could otherwise take effect on both.
+ * what the old shard has applied, so a write with an unknown outcome could otherwise take effect on both. The children of
+ * a split do recognize it, so pipelined-session.ts moves such a write.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
@@ -27,10 +28,12 @@ export interface ShardTarget {
   refresh?(): void;
   /** True if the target names the old data of a finished replacement, so that it will never lead to another shard. */
   isReplacedData?(shardId: ShardId): boolean;
+  /** True for a key. A name stays with its shard when that is split. */
+  readonly followsSplits?: boolean;
 }
 
 /** A shard that will never serve a call again, and the error with which it has said so. */
-interface EndedShard {
+export interface EndedShard {
   readonly shardId: ShardId;
   readonly error: OpError;
 }
@@ -119,7 +122,9 @@ export class TargetFollower {
       for (;;) {
         const shardId = target.known() ?? (await target.find(signal));
         if (shardId !== ended?.shardId) return shardId;
-        const isFinal = ended.error.code === "DL_ERR_SHARD_SEALED" && target.isReplacedData?.(shardId) === true;
+        const isFinal = hasErrorReason(ended.error, "wasSplit")
+          ? target.followsSplits !== true
+          : ended.error.code === "DL_ERR_SHARD_SEALED" && target.isReplacedData?.(shardId) === true;
         if (signal.aborted || isFinal) throw ended.error;
         target.refresh?.();
         await changeOf(target, signal);

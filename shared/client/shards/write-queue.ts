@@ -12,11 +12,15 @@ import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import type { Settler } from "../hosts/open-calls.js";
 import { type QueuedCall, ShardCallQueue } from "../hosts/shard-call-queue.js";
 import { DEFAULT_TIMEOUT_MS } from "../hosts/timing.js";
+import type { EndedShard } from "./target-follower.js";
 
 /** The most commands in a batch. A replica applies a batch without yielding. */
 export const BATCH_WEIGHT_MAX = 256;
 /** With the lengths of its commands, a batch stays below 256 KiB, so that it travels in order on the call stream. */
 const BATCH_BYTES_MAX = 250 * 1024;
+
+/** Resolves to the shard that has taken over a write's key from `parent`, which has answered that it was split. */
+export type ChildFinder = (parent: EndedShard, limit: ClientCallOptions) => Promise<ShardId>;
 
 /** One command, and the caller that waits for its result. */
 export class Write implements QueuedCall {
@@ -31,6 +35,8 @@ export class Write implements QueuedCall {
   isSent = false;
   /** Called after the write's signal has ended it. */
   onAbort: (() => void) | undefined;
+  /** Set for a write that was routed by a key. */
+  findChild: ChildFinder | undefined;
   #settler: Settler<ProposeAnswer> | undefined;
   readonly #abort: (() => void) | undefined;
 

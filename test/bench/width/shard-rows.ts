@@ -14,6 +14,7 @@ import { KvClient } from "../../../nodehost/kv.js";
 import { connect } from "../../../nodehost/objects.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
+import { kvAppend, kvGet } from "../../kit/kv-keyspace.js";
 import { eventually } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import { MemorySlots } from "../ours/machine.js";
@@ -22,7 +23,8 @@ import { deploy, LONG_TIMEOUT } from "../workload/deployment.js";
 import { Item } from "./app.js";
 import { inParallel, type Row, range, type Stage } from "./stage.js";
 
-async function kvOf(stage: Stage, app: string): Promise<KvClient> {
+/** One process with the built-in apps, and its clients. */
+async function clientsOf(stage: Stage) {
   const settings = await parseOpenDeploymentOptions({ objects: [Item], data: await stage.directory() });
   const single = await startSingleProcess({
     settings,
@@ -36,13 +38,65 @@ async function kvOf(stage: Stage, app: string): Promise<KvClient> {
   const { admin, api } = single.addresses;
   const masters = new MasterClient([admin], {}, LONG_TIMEOUT);
   stage.defer(() => masters.close());
-  const shardId = await masters.createShard({ app, voters: 1 });
-  await masters.waitForShards([shardId]);
   const registry = await ShardRegistry.open([api]);
   const shards = new ShardClient(registry);
   for (const resource of [registry, shards]) stage.defer(() => resource.close());
+  return { masters, registry, shards };
+}
+
+async function kvOf(stage: Stage, app: string): Promise<KvClient> {
+  const { masters, registry, shards } = await clientsOf(stage);
+  const shardId = await masters.createShard({ app, voters: 1 });
+  await masters.waitForShards([shardId]);
   await registry.waitFor({ app });
   return new KvClient(shards, shardId);
+}
+
+/** A keyspace of one shard, with this many pairs of 100 bytes. */
+async function keyspaceOf(stage: Stage, app: string, pairs: number) {
+  const { masters, shards } = await clientsOf(stage);
+  await masters.createKeyspace("pairs", { app, shards: 1, voters: 1 });
+  await masters.waitForKeyspace("pairs", LONG_TIMEOUT);
+  const keyspace = await shards.keyspace("pairs", LONG_TIMEOUT);
+  const kv = new KvClient(shards, keyspace.shardOf(""));
+  for (let made = 0; made < pairs;) await inParallel(1_000, () => kv.put(`k${made++}`, "v".repeat(100)));
+  return { masters, keyspace, append: (key: string) => keyspace.propose(key, kvAppend(key, "x"), LONG_TIMEOUT) };
+}
+
+function keyspaceRows(app: string): [string, Row][] {
+  const writes: Row["prepare"] = async (stage, callers) => {
+    const { append } = await keyspaceOf(stage, app, 0);
+    let made = 0;
+    return () => inParallel(callers, () => append(`k${made++ % 10_000}`));
+  };
+  const watches: Row["prepare"] = async (stage, count) => {
+    const { keyspace, append } = await keyspaceOf(stage, app, 0);
+    const stop = new AbortController();
+    stage.defer(() => stop.abort());
+    const watch = (key: string) => keyspace.watch(key, kvGet(key), { ...LONG_TIMEOUT, signal: stop.signal });
+    const [busy = assert.fail(), ...idle] = range(count + 1).map((at) => watch(`k${at}`));
+    await Promise.all([busy, ...idle].map((one) => one.next()));
+    return () => Promise.all([busy.next(), append("k0")]).then(() => 1);
+  };
+  const split: Row["prepare"] = async (stage, pairs) => {
+    const { masters, keyspace } = await keyspaceOf(stage, app, pairs);
+    return async () => {
+      const { operationId } = await masters.splitShard(keyspace.shardOf(""), { allowPause: true });
+      assert.equal((await masters.waitForOperation(operationId, LONG_TIMEOUT)).state, "done");
+      return pairs;
+    };
+  };
+  const scrub: Row["prepare"] = async (stage, pairs) => {
+    const { masters, keyspace } = await keyspaceOf(stage, app, pairs);
+    return () => masters.scrub({ shards: [keyspace.shardOf("")], ...LONG_TIMEOUT }).then(() => pairs);
+  };
+  const via = ["grpc"] as const;
+  return [
+    [`${app}-keyspace-writes`, { unit: "write", by: "callers", size: 50, via, prepare: writes }],
+    [`${app}-keyspace-watch`, { unit: "delivery", by: "idle watches", size: 500, via, prepare: watches }],
+    [`${app}-split`, { unit: "pair", by: "pairs", size: 20_000, via, ...SLOW, prepare: split }],
+    [`${app}-scrub`, { unit: "pair", by: "pairs", size: 20_000, via, ...SLOW, prepare: scrub }],
+  ];
 }
 
 type KvCall = (kv: KvClient, key: string, value: Uint8Array) => Promise<unknown>;
@@ -115,6 +169,7 @@ export const SHARD_ROWS: Record<string, Row> = {
     ["kv", "kv-disk"].flatMap((app) => [
       ...Object.keys(KV_CALLS).flatMap((method) => [kvRow(app, method, "keys"), kvRow(app, method, "bytes")]),
       kvRow(app, "put", "callers"),
+      ...keyspaceRows(app),
     ]),
   ),
   "inline-reads": reads(false),

@@ -96,7 +96,7 @@ export class WalSnapshots implements NodeSnapshots {
     };
     for await (const chunk of this.#store.load(meta, onSessions)) chunks.push(chunk);
     const { world } = this.#node;
-    const facts = world.options.onDisk ? await this.#store.describe(meta) : undefined;
+    const facts = world.options.onDisk ? (await this.#store.header(meta)).disk : undefined;
     if (facts === undefined) return decodeState(Buffer.concat(chunks), meta, sessions);
     const { machineIndex, shrunk } = facts;
     if (!shrunk) return decodeState(Buffer.concat(chunks), meta, sessions);

@@ -12,7 +12,7 @@ export interface ClusterSimulator {
     | "hosts"
     | "objects"
     | "system"
-    | `system-${"splits" | "lasting" | "moves" | "load" | "ordinary" | "overload"}`
+    | `system-${"splits" | "machine-splits" | "lasting" | "moves" | "load" | "ordinary" | "overload"}`
     | "balance";
   readonly about: string;
   readonly faults: readonly string[];

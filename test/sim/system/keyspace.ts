@@ -1,6 +1,7 @@
 /**
  * A keyspace of objects in a simulated system: its clients, and the operator who has its shards split. Each client
  * counts in one object, which tells its neighbour of every step. Calls and messages go through the real object client.
+ * With `isCustom`, the keyspace has a custom state machine, and journal-clients.ts calls it.
  */
 
 import { type KeyspaceRecord, listOpenSplits, slotRangesOfKeyspace } from "../../../master/db/index.js";
@@ -18,6 +19,8 @@ import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { SimLmdb } from "../hosts/sim-lmdb.js";
 import { mayRepeat, type Range } from "../hosts/sim-registry.js";
 import { adminOf } from "./admin.js";
+import { JournalClients } from "./journal-clients.js";
+import { journalApp } from "./journal-machine.js";
 import type { SimSystem } from "./system.js";
 
 export const OBJECTS_APP = "counters";
@@ -57,6 +60,7 @@ export class SimKeyspace {
   readonly #counted = new Map<string, number>();
   readonly #problems: string[] = [];
   #client: ObjectClient | undefined;
+  #journals: JournalClients | undefined;
   #isRunning = true;
   #open = 0;
   #calls = 0;
@@ -72,11 +76,16 @@ export class SimKeyspace {
   }
 
   get acknowledged(): number {
-    return [...this.#counted.values()].reduce((sum, count) => sum + count, 0);
+    return [...this.#counted.values()].reduce((sum, count) => sum + count, this.#journals?.acknowledged ?? 0);
   }
 
   appOf(number: number, env: Env): App {
-    if (this.#system.options.keyspace === "memory") return objectApp(OBJECTS_APP, [Counter]);
+    const {
+      options: { keyspace, isCustom },
+      cluster,
+    } = this.#system;
+    if (isCustom) return journalApp(OBJECTS_APP, keyspace === "disk" ? cluster.machine(number).disk : undefined);
+    if (keyspace === "memory") return objectApp(OBJECTS_APP, [Counter]);
     const lmdb = this.#lmdbs.get(number) ?? new SimLmdb();
     this.#lmdbs.set(number, lmdb);
     const options = { cache: new TableCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
@@ -108,12 +117,17 @@ export class SimKeyspace {
 
   async startClients(): Promise<void> {
     const system = this.#system;
+    if (system.options.isCustom) {
+      this.#journals = await JournalClients.start(system, NAME);
+      return;
+    }
     this.#client = await system.world.until(connectWithAccess(system.clientAccess(), system.apiAddresses, {}));
     for (const [at, key] of KEYS.entries()) void this.#count(key, KEYS[(at + 1) % KEYS.length] ?? key);
   }
 
   stop(): void {
     this.#isRunning = false;
+    if (this.#journals !== undefined) this.#journals.isRunning = false;
   }
 
   /** Asks for the split of one shard, or for one more shard. Resolves to false if the masters refuse. */
@@ -144,11 +158,13 @@ export class SimKeyspace {
     const record = view?.db.keyspaces.get(NAME);
     const growth = view === undefined || record === undefined ? "no master leads" : explainKeyspaceGrowth(view, record);
     if (growth !== "") return `V9: ${growth}`;
-    return this.#isRunning || this.#open === 0 ? "" : `V9: ${this.#open} calls get no answer`;
+    const open = this.#journals?.open ?? this.#open;
+    return this.#isRunning || open === 0 ? "" : `V9: ${open} calls get no answer`;
   }
 
   /** V6 for objects: every call and every message has counted once. */
   async problems(): Promise<readonly string[]> {
+    if (this.#journals !== undefined) return [...(await this.#journals.problems()), ...this.#problems];
     const { world, timing } = this.#system;
     for (const [at, key] of KEYS.entries()) {
       const expected = {

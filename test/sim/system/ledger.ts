@@ -86,7 +86,7 @@ export class Ledger {
   /** Records the first membership of a restored shard or of the child of a split, which no replica applies as a change. */
   elected(hostId: HostId, shardId: ShardId): void {
     const lineage = this.membershipOn(hostId, shardId)?.lineage ?? 0;
-    const isChild = !this.#newest.has(shardId) && this.#system.host(hostId)?.objects?.splits?.splitOf(shardId)?.splitId;
+    const isChild = !this.#newest.has(shardId) && this.#system.host(hostId)?.splitOf(shardId)?.splitId;
     if (isChild || lineage > (this.newest(shardId)?.lineage ?? 0)) this.applied(hostId, shardId);
   }
 

@@ -84,6 +84,8 @@ export interface SystemOptions {
   readonly sizes?: SizeOptions;
   /** There is also a keyspace of objects with this storage, and its shards are split. */
   readonly keyspace?: ObjectStorage;
+  /** The keyspace has a custom state machine instead of objects. */
+  readonly isCustom?: boolean;
   /** After the phase with faults, some machines keep a permanent fault, and no operator acts (lasting.ts). */
   readonly isLasting?: boolean;
 }
@@ -106,6 +108,10 @@ export interface HostSize {
 /** Few other shards, so that the events of a run go to the splits. */
 export function keyspaceOptions(seed: number): Partial<SystemOptions> {
   return { keyspace: seed % 2 === 0 ? "memory" : "disk", shards: 1 };
+}
+
+export function machineKeyspaceOptions(seed: number): Partial<SystemOptions> {
+  return { ...keyspaceOptions(seed), isCustom: true };
 }
 
 const STREAM = 0x513a7e;

@@ -98,7 +98,7 @@ test("a split does not wait for a voter that has died, and leaves no child witho
   const { state, note, createdAtMs, updatedAtMs } =
     dbOf(run)?.history.find(({ kind }) => kind === "split") ?? assert.fail();
   assert.deepEqual([state, run.result().splits], ["failed", 0]);
-  assert.match(note, /does not answer; shard \d keeps its objects/);
+  assert.match(note, /does not answer; shard \d keeps its data/);
   assert.ok(updatedAtMs - createdAtMs < 6_000, `aborted after ${updatedAtMs - createdAtMs} ms`);
   await assertCalm(run);
 });

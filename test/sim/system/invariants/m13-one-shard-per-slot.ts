@@ -21,7 +21,7 @@ export function m13({ system, fail }: Sight): Invariant {
     }
     for (const { host } of system.hostMachines) {
       for (const shardId of bounds.keys()) {
-        const phase = host?.objects?.splits?.splitOf(shardId)?.phase;
+        const phase = host?.splitOf(shardId)?.phase;
         if (host === undefined || phase === undefined) continue;
         const { applied, replicaId, fault, pending } = host.getShardInfo(shardId, { skipStateHash: true });
         everStored.add(replicaId);
