@@ -508,7 +508,7 @@ export class WorldModel {
       stateHash: "",
       waiting: replica.waiting,
       ...(isLeader && shard.writesPerSecond !== undefined ? { load: loadOf(shard) } : {}),
-      ...(shard.items !== undefined && { split: { splitId: 0, phase: "open" } }),
+      ...(shard?.items !== undefined && { split: { splitId: 0, phase: "open" } }),
       ...(replica.match === 0 ? {} : { logEnd: { index: replica.match, term: shard?.term ?? 0 } }),
     };
   }
