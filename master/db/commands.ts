@@ -206,6 +206,7 @@ export function encodeMasterCommand(command: MasterCommand): Uint8Array {
 function versionOf(command: MasterCommand): number {
   if (command.kind === "registerHost") return command.host.reserved === undefined ? 1 : 2;
   if (command.kind === "createKeyspace") return command.isAuto === true ? 2 : 1;
+  if (command.kind === "beginSplit") return command.isPrepared === true ? 2 : 1;
   if (command.kind === "createCopy") return command.firstSlots === undefined ? 1 : 2;
   if (!("spec" in command)) return 1;
   const { witnesses, placement, limits } = command.spec;

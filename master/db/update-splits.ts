@@ -26,9 +26,8 @@ import { moveOperationToHistory, newOperation } from "./update-operations.js";
 
 type Of<K extends SplitCommand["kind"]> = Extract<SplitCommand, { readonly kind: K }>;
 
-const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => {
-  return { kind, targets: [], expectedLineage: 0, expectedCci: 0 };
-});
+const STEPS = ["freeze", "createChildren", "handOver"] as const;
+const PREPARED_STEPS = ["createChildren", "freeze", "handOver"] as const;
 /**
  * Split ids above this limit are refused. A split id is also an operation id, so a split id that a shard reports raises
  * `nextOperationId` above it. Without the limit, one wrong report with a huge id could use up all operation ids.
@@ -79,7 +78,12 @@ function beginSplit(state: MasterState, c: Of<"beginSplit">): MasterCommandResul
     kind: "split",
     shardId,
     reason: truncateCommandText(c.reason),
-    steps: STEPS,
+    steps: (c.isPrepared ? PREPARED_STEPS : STEPS).map((kind) => ({
+      kind,
+      targets: [],
+      expectedLineage: 0,
+      expectedCci: 0,
+    })),
   } as const;
   state.putShard({ ...shard, operationId: splitId }, newOperation(what, atMs));
   return okResult(splitId);

@@ -35,7 +35,7 @@ function withLoad(row: ClusterInfo, loads: Pick<ShardLoadMeter, "of">): ClusterI
 function withSplit(row: ClusterInfo, host: ReportedHost): ClusterInfo {
   const split = row.fault === "" ? host.splitOf(row.shardId) : undefined;
   if (split === undefined) return row;
-  const { sealedIndex: _, ...reported } = split;
+  const { childIndex: _, ...reported } = split;
   return { split: reported, ...row };
 }
 

@@ -1,8 +1,8 @@
 /** The load of shards: rates are measured over whole windows, and small changes are not reported. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SPLIT_COST_FACTORS_METHOD } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/replica-report.js";
+import { SPLIT_COST_FACTORS_METHOD } from "../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
 import { type MeteredReplica, ShardLoadMeter } from "./shard-loads.js";
 

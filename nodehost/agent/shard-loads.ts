@@ -8,9 +8,9 @@
  * those reports.
  */
 import type { Env } from "../../shared/env/env.js";
-import { SPLIT_COST_FACTORS_METHOD } from "../../shared/objects/port.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { ShardLoad, SplitCostFactors } from "../../shared/types/replica-report.js";
+import { SPLIT_COST_FACTORS_METHOD } from "../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES } from "../../shared/types/storage.js";
 import { type Replica, statedSizeOf } from "../engine/index.js";
 import type { MachineSizes } from "./machine-sizes.js";

@@ -10,7 +10,7 @@ import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import { backoffMs } from "../../shared/retries/backoff.js";
 import type { HostAction } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { NewChild } from "../../shared/types/split.js";
+import type { NewChild, SplitPhase } from "../../shared/types/split.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { App, SplitStep } from "../rsm/index.js";
 
@@ -42,12 +42,16 @@ export async function runSplitPhaseRequest(
 ) {
   const { splitId } = action;
   if (action.kind === "thaw") return await step(on, shardId, { kind: "thaw", splitId, children: [] });
-  if (action.kind === "freeze") await untilNoBacklog(on, shardId);
+  const { splits } = on.host.objects ?? {};
+  if (action.kind === "freeze") {
+    splits?.checkPrepared(shardId);
+    await untilNoBacklog(on, shardId);
+  }
   // Freeze before a "retire" too, although the shard was frozen earlier in the split. The shard may have been recovered
   // from a lost quorum after the masters published the split, and may have lost its freeze command in that recovery.
   await step(on, shardId, { kind: "freeze", splitId, children: [] });
-  await untilSealed(on, shardId, splitId);
-  if (action.kind === "retire") await step(on, shardId, action);
+  await untilPast(on, shardId, splitId, ["preparing", "draining"]);
+  await (action.kind === "retire" ? step(on, shardId, action) : splits?.completeChildren(shardId));
 }
 
 /** Objects have their own entries for the steps. The replica layer carries them out for all other state machines. */
@@ -74,7 +78,8 @@ async function step(
 export async function createSplitChildReplicas(on: SplitRequestContext, action: Of<"createChildren">): Promise<void> {
   const { host } = on;
   if (action.children.some(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId))) {
-    await untilSealed(on, action.parentShardId, action.splitId);
+    await host.objects?.splits?.prepare(action.parentShardId, action.splitId);
+    await untilPast(on, action.parentShardId, action.splitId, ["draining"]);
     await host.storeChildren(action);
   }
   await Promise.all(action.children.map((child) => start(on, child)));
@@ -100,19 +105,22 @@ async function start(on: SplitRequestContext, { shardId, replicaId, leadsFirst }
  */
 async function untilNoBacklog(on: SplitRequestContext, shardId: ShardId): Promise<void> {
   const backlog = () => on.host.objects?.splits?.backlogOf(shardId);
-  if (await until(on, () => on.host.splitOf(shardId)?.phase !== "open" || backlog() === undefined)) return;
+  const isOpen = (): boolean => ["open", "preparing"].includes(on.host.splitOf(shardId)?.phase ?? "");
+  if (await until(on, () => !isOpen() || backlog() === undefined)) return;
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlog()}`);
 }
 
-/**
- * Waits until the shard is sealed for this split: it is frozen and has delivered its outgoing messages, so its state is
- * final. Also returns if the split has ended.
- */
-async function untilSealed(on: SplitRequestContext, shardId: ShardId, splitId: number): Promise<void> {
+/** Waits until the local replica knows the split, and is in none of these phases. Also returns if the split has ended. */
+async function untilPast(
+  on: SplitRequestContext,
+  shardId: ShardId,
+  splitId: number,
+  phases: readonly SplitPhase[],
+): Promise<void> {
   const isReached = await until(on, () => {
     const split = on.host.splitOf(shardId);
     return (
-      split !== undefined && (split.splitId > splitId || (split.splitId === splitId && split.phase !== "draining"))
+      split !== undefined && (split.splitId > splitId || (split.splitId === splitId && !phases.includes(split.phase)))
     );
   });
   if (!isReached) throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not sealed yet`);

@@ -958,6 +958,9 @@ export abstract class HostCalls {
     replica.ready();
   }
 
+  /** Called when the masters wait for a change that no request of theirs ends with. @internal */
+  onReportDue: (() => void) | undefined;
+
   /** The local replica's phase in a split. Undefined if none runs here, or if it cannot be split. @internal */
   splitOf(shardId: ShardId): LocalSplit | undefined {
     const replica = this.parts.engine.replica(shardId);

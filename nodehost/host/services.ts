@@ -143,7 +143,7 @@ export async function startHostServices(context: HostServicesContext): Promise<H
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings, limits };
       undo.push(await runAgent(context, () => startAgent(context, master, { ...parts, ancestry })));
       void reportElections(host, reporter);
-      context.engine.gaps.onEnded = () => reporter.agent?.onElected();
+      context.engine.gaps.onEnded = host.onReportDue = () => reporter.agent?.onElected();
     }
     return { apiAddress, serveLocal: service?.serveLocal, startFailures, report: () => reporter.agent?.poke(), close };
   } catch (error) {

@@ -42,7 +42,7 @@ import { HostObjectClient } from "./ports/host-object-client.js";
 import type { ObjectHost } from "./ports/object-host.js";
 import { assertProposable, type ObjectPeers, type ReplicaPort } from "./ports/replica-port.js";
 import { WITHDRAW_VERSIONS_MAX_MS } from "./releases/runner-election.js";
-import { createSplitHooks } from "./splits/split-requests.js";
+import { Splitter } from "./splits/splitter.js";
 import { BaseObjectMachine } from "./state/machine.js";
 
 /** Error reporting, command time limit and message routing for all objects of a host. */
@@ -111,7 +111,7 @@ function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | un
 }
 
 class HostObjects implements ObjectCalls {
-  readonly splits: ReturnType<typeof createSplitHooks>;
+  readonly splits: Splitter;
   readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #application: AppInvoker;
@@ -158,7 +158,7 @@ class HostObjects implements ObjectCalls {
     const peers = new HostObjectClient(host);
     const unsent = new InterruptedAttempts(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
-    this.splits = createSplitHooks(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
+    this.splits = new Splitter(host, (shardId) => this.#replica(shardId));
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
     this.#limiter = new EffectLimiter({ ...bounds, unsent, scopes: new EffectScopes(loud, watchdog, onError) });
@@ -352,6 +352,7 @@ class HostObjects implements ObjectCalls {
       keyspace: () => host.registry?.keyspaceOf(shardId),
       capacity: host.capacity.of(shardId),
       limiter: () => host.limiterOf(shardId),
+      report: () => host.onReportDue?.(),
       propose: (entry, timeoutMs, settled, onlyDeletes = false) => {
         assertProposable(machine, entry);
         host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled);

@@ -125,12 +125,12 @@ export class ObjectReplica {
   readonly calls: ObjectCallDispatcher;
   readonly reads: ObjectReads;
   readonly admission: CallAdmission;
-  readonly #replica: ReplicaPort;
+  readonly port: ReplicaPort;
   readonly #parts: ReturnType<typeof partsOf>;
 
   constructor(replica: ReplicaPort, shared: SharedObjectParts, onClosed: () => void) {
     this.shardId = replica.shardId;
-    this.#replica = replica;
+    this.port = replica;
     this.#parts = partsOf(replica, shared);
     this.calls = this.#parts.calls;
     this.reads = this.#parts.reads;
@@ -141,7 +141,7 @@ export class ObjectReplica {
   }
 
   #listen(onClosed: () => void): void {
-    const replica = this.#replica;
+    const replica = this.port;
     const { courier, expirer, expiry, scheduler, maintenance, effects, keys } = this.#parts;
     expirer.listener = {
       onWork: () => scheduler.job.wake(),
@@ -172,6 +172,7 @@ export class ObjectReplica {
         effects.onShardState();
         scheduler.job.wake();
         this.#reviewState();
+        this.port.report?.();
       },
       onRestored: () => this.#readAgain(),
       // Commands in flight need no help: the seal refuses their outcomes, so their callers learn that they had no effect.
@@ -214,7 +215,7 @@ export class ObjectReplica {
    * False while a split blocks calls: in the parent shard once it is frozen, and in a child shard until it is thawed.
    */
   get takesCalls(): boolean {
-    return canRunInShardState("command", this.#replica.machine);
+    return canRunInShardState("command", this.port.machine);
   }
 
   /**
@@ -238,7 +239,7 @@ export class ObjectReplica {
   }
 
   methodNames(): MethodNamesByType {
-    const all = [...this.#replica.machine.definitions.values()];
+    const all = [...this.port.machine.definitions.values()];
     return new Map(all.map((definition) => [definition.name, new Set(publicMethodNames(definition))]));
   }
 
@@ -252,7 +253,7 @@ export class ObjectReplica {
 
   /** Requeues this replica's running effects before a planned stop. See `EffectRunner.requeueEffects`. */
   requeueEffects(timeoutMs: number): Promise<void> | undefined {
-    return this.#replica.machine.isSealed ? undefined : this.#parts.effects.requeueEffects(timeoutMs);
+    return this.port.machine.isSealed ? undefined : this.#parts.effects.requeueEffects(timeoutMs);
   }
 
   /** Stops all background work, and fails open calls with this code. */

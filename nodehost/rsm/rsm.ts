@@ -313,11 +313,12 @@ export class Rsm implements ReplicaStateMachine {
     if (!this.#restoring && !this.isHalted) await this.#syncDisk();
   }
 
-  async streamSnapshot(signal: AbortSignal, isUrgent = false): Promise<SnapshotStream> {
+  async streamSnapshot(signal: AbortSignal, isUrgent = false, prepare?: () => unknown): Promise<SnapshotStream> {
     this.#refuseIfDown();
     const machine = asStreamableStateMachine(this.#options.machine, (sink) =>
       this.#sliced(sink, isUrgent ? "urgent" : "background"),
     );
+    if (prepare !== undefined) machine.prepareSnapshot = prepare;
     if (this.#streaming !== undefined || this.#restoring) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot of this replica is already being sent or restored");
     }

@@ -250,9 +250,9 @@ export interface ReplicaStateMachine {
   /**
    * Streams a snapshot of the state at `applied`, while updates continue. Works for on-disk state machines, and for
    * concurrent state machines that add no files. Rejects with DL_ERR_SYSTEM_BUSY while another stream is open. Set
-   * `isUrgent` if callers are waiting for the end of the stream.
+   * `isUrgent` if callers are waiting for the end of the stream. `prepare` replaces the state machine's `prepareSnapshot`.
    */
-  streamSnapshot(signal: AbortSignal, isUrgent?: boolean): Promise<SnapshotStream>;
+  streamSnapshot(signal: AbortSignal, isUrgent?: boolean, prepare?: () => unknown): Promise<SnapshotStream>;
   /**
    * Resolves when `lookup` of this query will not wait for the disk. Undefined if there is nothing to prefetch, for
    * example because the state is in memory or the data is probably cached.

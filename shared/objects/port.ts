@@ -136,12 +136,6 @@ export interface ObjectListing {
  */
 export const HOLDS_OBJECTS_MARKER = Symbol.for("drumline.holdsObjects");
 
-/**
- * The state machine of an object shard has a method under this symbol. The method returns the shard's
- * `SplitCostFactors`: the figures that, together with the shard's size, determine what a split would cost.
- */
-export const SPLIT_COST_FACTORS_METHOD = Symbol.for("drumline.splitLoad");
-
 /** Options of `ObjectCalls.watch`: where to resume and who the caller is, besides the time limit and cancellation. */
 export interface ObjectWatchOptions extends ObjectCallOptions {
   /** Index of the last answer that the reader has seen. */

@@ -143,7 +143,7 @@ export interface ShardLoad {
   /** Estimated heap use of one replica. Absent if it uses none. */
   readonly heapBytes?: number;
   /**
-   * Number of objects, rows and tasks. Only object shards report `items`, `workBytes` and `copiedBytes`.
+   * Number of objects, rows and tasks, or of key-value pairs. Only object shards have `workBytes` and `copiedBytes`.
    */
   readonly items?: number;
   /** Estimated heap use of tasks, messages and stored answers, whether the objects are kept in memory or on disk. */
@@ -163,6 +163,8 @@ export interface ShardLoad {
  * shard, and how much capacity the split needs.
  */
 export type SplitCostFactors = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
+/** The built-in state machines have a method under this symbol, which returns their `SplitCostFactors`. */
+export const SPLIT_COST_FACTORS_METHOD = Symbol.for("drumline.splitLoad");
 
 /** The last entry of a log. Among the logs of a shard, the one with the highest (term, index) is the most complete. */
 export interface LogEnd {

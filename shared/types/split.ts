@@ -7,9 +7,9 @@ import type { Membership } from "./membership.js";
  * The phases of a shard in a split. A phase is stored and sent as its position in this list, so new phases must be
  * added at the end.
  */
-export const SPLIT_PHASES = ["open", "draining", "sealed", "retired", "born"] as const;
+export const SPLIT_PHASES = ["open", "draining", "sealed", "retired", "born", "preparing", "incomplete"] as const;
 
-/** A shard's phase in a split; see docs/internals/splitting.md. A shard accepts commands only in the phase "open". */
+/** A shard's phase in a split; see docs/internals/splitting.md. A shard accepts commands only in the phases "open" and "preparing". */
 export type SplitPhase = (typeof SPLIT_PHASES)[number];
 
 /**

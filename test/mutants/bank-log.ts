@@ -118,7 +118,7 @@ export const LOG: readonly Mutant[] = [
   {
     id: "disk-shrunk-before-sync",
     file: "nodehost/rsm/disk-machine.ts",
-    find: "      await source.finish();\n      await this.#machine.sync();\n",
+    find: "      await source.finish();\n      await this.machine.sync();\n",
     replace: "      await source.finish();\n",
     invariant: "a received snapshot is deleted before the machine has stored it durably (P30)",
     tests: ["nodehost/rsm/disk-crash.test.ts"],

@@ -94,8 +94,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "session-repeat-applied",
     file: "nodehost/rsm/session-table.ts",
-    find: "if (!session.results.has(seriesId)) return APPLY;",
-    replace: "if (session.clientId !== undefined) return APPLY;",
+    find: "(session.results.has(seriesId) && this.knownVerdict(entry)) || APPLY",
+    replace: "APPLY",
     invariant: "a retried proposal applies again (R15)",
     assertion: "a session records one result for a proposal, before the client confirms it",
     quick: true,
@@ -146,8 +146,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "disk-lost-result-reapplied",
     file: "nodehost/rsm/session-table.ts",
-    find: "if (!session.results.has(seriesId)) return APPLY;",
-    replace: "if (session.results.get(seriesId) === undefined) return APPLY;",
+    find: "session.results.has(seriesId) && this.knownVerdict(entry)",
+    replace: "session.results.get(seriesId) !== undefined && this.knownVerdict(entry)",
     invariant: "a retry whose result was lost in a crash applies again (R15)",
     quick: true,
   },

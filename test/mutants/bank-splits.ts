@@ -22,9 +22,16 @@ const BUGS: readonly Mutant[] = [
   {
     id: "child-lacks-answers",
     file: CHILD,
-    find: 'case "answers":\n        return this.#keepsClient(r);',
-    replace: 'case "answers":\n        return false;',
+    find: "return key === undefined || has(hashKeyToSlot(key));",
+    replace: "return false;",
     invariant: "a call that is repeated across a split runs twice",
+  },
+  {
+    id: "child-lacks-last-changes",
+    file: "nodehost/objects/state/split-preparation.ts",
+    find: "objects.beforeChange = noteIn(this.objects,",
+    replace: "objects.beforeChange = noteIn(new Map(),",
+    invariant: "a write that the parent takes while its split is prepared is lost",
   },
   {
     id: "child-lacks-message-numbers",
@@ -80,7 +87,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "both-children-get-tasks",
     file: CHILD,
-    find: "if (!this.#has(hashKeyToSlot(task.key))) return false;",
+    find: "if (!has(hashKeyToSlot(task.key))) return undefined;",
     replace: "",
     invariant: "alarms and waiting messages run in both children",
   },

@@ -14,11 +14,13 @@
 import {
   bool,
   type Codec,
+  constant,
   type Infer,
   type InferKinds,
   list,
   oneOf,
   record,
+  sinceVersion,
   text,
   u32,
   u64,
@@ -117,6 +119,8 @@ export const SPLIT_COMMANDS = {
     pauseMaxMs: u64,
     reason: text,
     atMs: u64,
+    /** Set if the children are made before the freeze. It needs feature level 12. */
+    isPrepared: sinceVersion(2, constant(true)),
   }),
   /** Gives the slots to the children. */
   publishSplit: record({ shardId: u64, splitId: u64, atMs: u64 }),

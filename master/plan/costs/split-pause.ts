@@ -2,6 +2,7 @@
 import { byteSizeText } from "../../../shared/text/size-text.js";
 import type { ClusterInfo, ShardLoad } from "../../../shared/types/replica-report.js";
 import { type ObjectStorage, storageOfApp } from "../../../shared/types/storage.js";
+import { isFeatureEnabled, type KeyspaceRecord, keyspaceGrowthOf, type MasterStateView } from "../../db/index.js";
 
 /** What a split copies: objects in memory or on disk, or the whole state of another state machine for each child. */
 export type SplitStorage = ObjectStorage | "machineInMemory" | "machineOnDisk";
@@ -27,8 +28,16 @@ const BYTES_PER_MS: Readonly<Record<SplitStorage, number>> = {
   machineInMemory: 16 * 1_024,
   machineOnDisk: 16 * 1_024,
 };
-/** However small an object, row or task is, splitting it takes at least as long as splitting this many bytes. */
-const ITEM_BYTES: Readonly<Partial<Record<SplitStorage, number>>> = { memory: 200, disk: 500 };
+/** The same two figures for the pause of a prepared split, whose changes go through the logs of the children. */
+const PREPARED = { fixedMs: 300, bytesPerMs: 16 * 1_024 };
+const LIMIT = { slackMs: 10_000, factor: 4 };
+/** However small an object, row, task or pair is, splitting it takes at least as long as splitting this many bytes. */
+const ITEM_BYTES: Readonly<Record<SplitStorage, number>> = {
+  memory: 200,
+  disk: 500,
+  machineInMemory: 500,
+  machineOnDisk: 1_000,
+};
 
 /**
  * How much slower a split is on a busy host. Such a host gives the split only half of the CPU time, and other shards
@@ -41,11 +50,33 @@ const BUSY_FACTOR = 2.5;
  * more than its size, because it takes as long to split as a larger shard.
  */
 export function effectiveSplitBytes(load: ShardLoad | undefined, storage: SplitStorage): number {
-  return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * (ITEM_BYTES[storage] ?? 0));
+  return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
+}
+
+/** True if the children are made while the shard still serves. They then get only its latest changes in the pause. */
+export function isSplitPrepared(db: MasterStateView, storage: SplitStorage): boolean {
+  return (storage === "memory" || storage === "disk") && isFeatureEnabled(db, "commandsOf12");
 }
 
 /** Estimates for how long a split pauses the shard on hosts that are not busy. */
-export function estimateSplitPauseMs(load: ShardLoad | undefined, storage: SplitStorage): number {
+export function estimateSplitPauseMs(db: MasterStateView, load: ShardLoad | undefined, storage: SplitStorage): number {
+  const copyMs = estimateSplitCopyMs(load, storage);
+  if (!isSplitPrepared(db, storage)) return copyMs;
+  const { writesPerSecond = 0, bytesPerSecond = 0, items = 0, workBytes = 0, copiedBytes = 0 } = load ?? {};
+  const bytes = effectiveSplitBytes(load, storage);
+  // However little a write changes, the children get its whole object.
+  const changedBytes = (copyMs / 1_000) * (bytesPerSecond + (writesPerSecond * bytes) / Math.max(1, items));
+  return PREPARED.fixedMs + Math.ceil((Math.min(bytes, changedBytes) + workBytes + copiedBytes) / PREPARED.bytesPerMs);
+}
+
+/** Returns the time after which a step that is expected to take `expectedMs` is aborted. It doubles after an abort. */
+export function splitTimeLimitMs(keyspace: KeyspaceRecord | undefined, expectedMs: number): number {
+  const hasFailed = keyspace !== undefined && keyspaceGrowthOf(keyspace).failures > 0;
+  return (LIMIT.slackMs + LIMIT.factor * expectedMs) * (hasFailed ? 2 : 1);
+}
+
+/** Estimates how long the hosts take to make the children. */
+export function estimateSplitCopyMs(load: ShardLoad | undefined, storage: SplitStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
   return FIXED_MS + Math.ceil((effectiveSplitBytes(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
 }
@@ -66,7 +97,8 @@ export function describeSplitPause(expectedMs: number): string {
  */
 export function describeSplitSize(load: ShardLoad | undefined, storage: SplitStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
-  return effectiveSplitBytes(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : byteSizeText(sizeBytes);
+  const what = storage === "memory" || storage === "disk" ? "objects, rows and tasks" : "pairs";
+  return effectiveSplitBytes(load, storage) > sizeBytes ? `${items} ${what}` : byteSizeText(sizeBytes);
 }
 
 /** Formats a duration in seconds, rounded up to one decimal. For example, 1,420 ms becomes "1.5 s". */

@@ -152,7 +152,7 @@ export function largeShardWarnings(view: PlanView): { readonly count: number; re
     const [largest] = large;
     if (largest === undefined) return [];
     const { shardId, load, storage } = largest.part;
-    const pauseMs = estimateSplitPauseMs(load, storage);
+    const pauseMs = estimateSplitPauseMs(view.db, load, storage);
     const others = large.length === 1 ? "" : ` (${large.length} shards are large)`;
     const command = `drumline shard split ${shardId}${pauseMs > SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX ? " --allow-pause" : ""}`;
     const pause = `a split pauses it for ${describeSplitPause(pauseMs)}`;
@@ -254,11 +254,11 @@ function whyNotThis(ctx: PlanContext, part: Part): SplitObstacle | undefined {
   const shard = ctx.view.db.shards.get(shardId);
   const hold = shard && ctx.holdOf(shard);
   if (hold !== undefined) return { text: lazy`shard ${shardId} is ${hold.text}` };
-  return load === undefined ? sizeUnknown(part) : whyTooLong(part);
+  return load === undefined ? sizeUnknown(part) : whyTooLong(ctx, part);
 }
 
-function whyTooLong({ shardId, load, storage }: Part): SplitObstacle | undefined {
-  const pauseMs = estimateSplitPauseMs(load, storage);
+function whyTooLong({ view }: PlanContext, { shardId, load, storage }: Part): SplitObstacle | undefined {
+  const pauseMs = estimateSplitPauseMs(view.db, load, storage);
   if (pauseMs <= SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX) return undefined;
   // There is no request that an operator could repeat with `--allow-pause`, so the text names the whole command.
   const command = lazy`drumline shard split ${shardId} --allow-pause`;

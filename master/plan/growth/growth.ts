@@ -103,7 +103,7 @@ export function forecastKeyspaceGrowth(
   const [longest] = sharesOf(keyspace, wanted)
     .map(({ shardId }) => {
       const leader = ctx.current.leaderOf(shardId)?.info;
-      return { shardId, pauseMs: estimateSplitPauseMs(leader?.load, splitStorageOf(spec.app, leader)) };
+      return { shardId, pauseMs: estimateSplitPauseMs(ctx.view.db, leader?.load, splitStorageOf(spec.app, leader)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
   if (longest === undefined)

@@ -10,7 +10,6 @@ import {
   isFeatureEnabled,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
-  keyspaceGrowthOf,
   listOpenSplits,
   type MasterCommand,
   type SlotBounds,
@@ -21,21 +20,17 @@ import { capacityShortageText } from "../costs/capacity-tracker.js";
 import {
   describeSplitPause,
   describeSplitSize,
+  estimateSplitCopyMs,
   estimateSplitPauseMs,
+  isSplitPrepared,
   SPLIT_PAUSE_WITHOUT_CONSENT_MS_MAX,
   secondsText,
   splitStorageOf,
+  splitTimeLimitMs,
 } from "../costs/split-pause.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { describeWaitReasons } from "../pass/wait-text.js";
 import { findSplitPreparingOnHost, whyNoCapacityForSplit } from "./split-capacity.js";
-
-/**
- * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
- * abort, the next attempt gets twice as much time.
- */
-const PAUSE_SLACK_MS = 10_000;
-const PAUSES_MAX = 4;
 
 /** A shard that an operator or the planner wants to split. It is not yet checked whether the split may begin. */
 export interface SplitCandidate {
@@ -141,14 +136,25 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
     if (resource !== undefined) cautions.push(capacityShortageText(resource, hostId, shardId));
   }
-  const pauseMs = estimateSplitPauseMs(leader.load, storage);
-  const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (keyspaceGrowthOf(keyspace).failures > 0 ? 2 : 1);
+  const pauseMs = estimateSplitPauseMs(db, leader.load, storage);
+  const pauseMaxMs = splitTimeLimitMs(keyspace, estimateSplitCopyMs(leader.load, storage));
   const atSlot = cutSlot(slots, wish.toward);
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const afterSplitId = leader.split.splitId;
   const halves = `${slots.firstSlot}-${atSlot - 1} and ${atSlot}-${slots.lastSlot}`;
   return {
-    command: { kind: "beginSplit", shardId, atSlot, lineage, cci, afterSplitId, pauseMaxMs, reason, atMs },
+    command: {
+      kind: "beginSplit",
+      shardId,
+      atSlot,
+      lineage,
+      cci,
+      afterSplitId,
+      pauseMaxMs,
+      reason,
+      atMs,
+      ...(isSplitPrepared(db, storage) && { isPrepared: true }),
+    },
     expectedPauseMs: pauseMs,
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,

@@ -37,7 +37,7 @@ type HostCooldown = "unhealthyReplica";
 
 type OperationTimer =
   "attempt" | "leaderAsked" | "parked" | "promoting" | "witnessStart" | "firstSender" | PreStepLeaderTransferReason;
-type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";
+type SplitTimer = "splitPreparing" | "splitFreezing" | "splitAwaitsReaders" | "splitEnding";
 type ShardTimer = OperationTimer | SplitTimer | "queued" | "retryDelay" | "moduleRetryDelay" | "withoutData";
 type ShardCooldown = "leaderChosen";
 

@@ -1,6 +1,6 @@
 /**
  * Continues the split of a parent shard into two children (docs/internals/splitting.md). The parent is frozen, which
- * means that it serves no calls, while the children are created. The split is "published" when shard 0 gives the
+ * means that it serves no calls, while the children are created, or only while prepared children are completed. The split is "published" when shard 0 gives the
  * parent's hash slots, and thus its keys, to the children. The children then thaw (begin to serve), and the parent
  * retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues where its
  * predecessor stopped.
@@ -12,6 +12,7 @@
  */
 import type { HostAction } from "../../../shared/types/host-request.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { NewChild, SplitPhase } from "../../../shared/types/split.js";
 import {
   findSplitThatRetiredShard,
@@ -25,6 +26,7 @@ import {
 } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import { matchesHostFilters } from "../costs/placement-rules.js";
+import { estimateSplitPauseMs, splitStorageOf, splitTimeLimitMs } from "../costs/split-pause.js";
 import type { MemberFacts } from "../facts/member-facts.js";
 import type { ShardFacts } from "../facts/shard-facts.js";
 import type { PlanContext } from "../pass/plan-context.js";
@@ -47,8 +49,8 @@ import { RunningOperation } from "../repair/running-operation.js";
 import { planRecordingOfUnknownSplit, wereSplitChildrenNeverThawed } from "./unknown-split.js";
 
 /**
- * How long a split waits for the parent to deliver its outgoing messages, as a fraction of the time limit of the whole
- * split (`pauseMaxMs`).
+ * How long a split waits for the parent to deliver its outgoing messages, as a fraction of the time limit of its
+ * pause.
  */
 const SEAL_SHARE = 1 / 3;
 /** How long a split waits for the children's non-voting members to exist, as a fraction of `pauseMaxMs`. */
@@ -116,7 +118,7 @@ export function continueSplit(
 
 function prepare(running: Running, facts: ShardFacts | undefined): OperationPassResult {
   const { ctx, shard, split, operation, doing } = running;
-  const { shardId, splitId, pauseMaxMs } = split;
+  const { shardId, splitId } = split;
   // A retired parent or a serving child proves that the split was published: the children have taken over the keys.
   // Masters that were recovered, from a surviving master or a backup, may have lost that record. Record it again
   // instead of aborting, because the children may have applied commands since.
@@ -125,12 +127,12 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationPass
     split.children.some((child) => hasReported(ctx, child.shardId, splitId, "open"));
   if (wasPublished) return publish(running);
   const isSealed = hasReported(ctx, shardId, splitId, "sealed");
-  const outcome = isSealed || operation.step > 0 ? createChildren(running) : freeze(running);
-  const limitMs = isSealed || operation.step > 0 ? pauseMaxMs : Math.ceil(pauseMaxMs * SEAL_SHARE);
-  const isLate = ctx.memory.shard(shardId).hasLasted("splitPreparing", limitMs, splitId) && outcome.waiting.length > 0;
+  const freezesFirst = operation.step === 0 && operation.steps[0]?.kind === "freeze";
+  const outcome = freezesFirst && !isSealed ? freeze(running) : createChildren(running);
+  const limitMs = exceededLimitMs(running, isSealed);
   const why =
     whyAbort(running, facts, outcome) ??
-    (isLate
+    (limitMs !== undefined && outcome.waiting.length > 0
       ? `timed out after ${limitMs} ms ${describeWaitReasons(outcome.waiting)} (check the load and the logs of its hosts)`
       : undefined);
   if (why === undefined) return outcome;
@@ -138,6 +140,22 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationPass
     "failed",
     `${why}; shard ${shard.shardId} keeps its data`,
   );
+}
+
+/**
+ * Returns the time limit that the split has exceeded, if any. `pauseMaxMs` leaves time to copy the shard. A prepared split does
+ * that before its pause, which therefore has a limit of its own.
+ */
+function exceededLimitMs({ ctx, shard, split, operation }: Running, isSealed: boolean): number | undefined {
+  const { db } = ctx.view;
+  const isFreezing = operation.steps[operation.step]?.kind === "freeze";
+  const isPreparedPause = isFreezing && operation.step > 0;
+  const leader = ctx.current.leaderOf(shard.shardId)?.info;
+  const pauseMs = estimateSplitPauseMs(db, leader?.load, splitStorageOf(shard.spec.app, leader));
+  const wholeMs = isPreparedPause ? splitTimeLimitMs(db.keyspaces.get(split.keyspace), pauseMs) : split.pauseMaxMs;
+  const limitMs = isFreezing && !isSealed ? Math.ceil(wholeMs * SEAL_SHARE) : wholeMs;
+  const timer = isPreparedPause ? "splitFreezing" : "splitPreparing";
+  return ctx.memory.shard(shard.shardId).hasLasted(timer, limitMs, split.splitId) ? limitMs : undefined;
 }
 
 function whyAbort(
@@ -150,20 +168,31 @@ function whyAbort(
     return `replica ${unfit.replicaId} on ${unfit.hostId} is ${unfit.condition}, and its repair comes first`;
   const isSilent = ({ replicaId, hostId }: MemberFacts): boolean =>
     facts?.leader?.info.progress.some((p) => p.replicaId === replicaId && p.silentMs >= SILENT_MS) === true &&
-    missingReplicas(ctx, split).some(({ place, votes }) => votes && place.hostId === hostId);
+    [...missingReplicas(ctx, split), ...incompleteReplicas(ctx, split)].some(
+      ({ place, votes }) => votes && place.hostId === hostId,
+    );
   const silent = facts?.members.find(isSilent);
   if (silent !== undefined) return `replica ${silent.replicaId} on ${silent.hostId} does not answer`;
   const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
   return refusal?.code === "DL_ERR_INVALID_OPERATION" ? refusal.detail : undefined;
 }
 
-function freeze({ ctx, shard, split, doing }: Running): OperationPassResult {
+/** The same request also makes the leader's host complete prepared children. */
+function freeze(running: Running): OperationPassResult {
+  const { ctx, shard, split, doing } = running;
   const { shardId, splitId } = split;
   const request = splitRequest(ctx, shard, { kind: "freeze", splitId });
-  const text = hasReported(ctx, shardId, splitId, "draining")
-    ? "waiting for its messages to reach the other shards"
-    : "waiting for the shard to freeze";
-  return asking(ctx, [request], doing, { kind: "splitPrepare", text });
+  const text = hasReported(ctx, shardId, splitId, "sealed")
+    ? "waiting for its last changes to reach the new shards"
+    : hasReported(ctx, shardId, splitId, "draining")
+      ? "waiting for its messages to reach the other shards"
+      : "waiting for the shard to freeze";
+  return asking(ctx, [request, advanceTo(running, "freeze")], doing, { kind: "splitPrepare", text });
+}
+
+function advanceTo({ ctx, operation }: Running, kind: "freeze" | "createChildren"): PlannedAction | undefined {
+  if (operation.step > 0 || operation.steps[1]?.kind !== kind) return undefined;
+  return buildAdvanceOperationAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note: OPERATION_STEP_NOTES[kind] });
 }
 
 /**
@@ -173,7 +202,7 @@ function freeze({ ctx, shard, split, doing }: Running): OperationPassResult {
  * parent would survive.
  */
 function createChildren(running: Running): OperationPassResult {
-  const { ctx, split, operation, doing } = running;
+  const { ctx, split, doing } = running;
   const missing = missingReplicas(ctx, split);
   const hostIds = new Set(missing.map(({ place }) => place.hostId));
   const requests = [...hostIds].flatMap((hostId) => createRequests(running, hostId));
@@ -183,32 +212,37 @@ function createChildren(running: Running): OperationPassResult {
     const nonVotingMs = split.pauseMaxMs * NON_VOTING_SHARE;
     const timers = ctx.memory.shard(split.shardId);
     if (missing.length === 0 || timers.hasLasted("splitAwaitsReaders", nonVotingMs, split.splitId))
-      return publish(running);
+      return incompleteReplicas(ctx, split).some(({ votes }) => votes) ? freeze(running) : publish(running);
   }
   const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
   const text =
     first === undefined
       ? `waiting for shard ${leaderless?.shardId} to elect a leader`
       : `waiting for replica ${first.place.replicaId} of shard ${first.shardId} on ${first.place.hostId}`;
-  const note = OPERATION_STEP_NOTES.createChildren;
-  const next =
-    operation.step === 0
-      ? buildAdvanceOperationAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note })
-      : undefined;
-  return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", text });
+  return asking(ctx, [...requests, advanceTo(running, "createChildren")], doing, { kind: "splitPrepare", text });
 }
 
 /**
  * Returns the children's replicas that no host has reported as running yet. A replica that has been reported counts as
  * present even if its host becomes silent afterwards.
  */
-function missingReplicas({ view: { reports } }: PlanContext, { children }: SplitRecord) {
+function missingReplicas(ctx: PlanContext, split: SplitRecord) {
+  return replicasWhere(ctx, split, (info) => info === undefined || info.fault !== "" || info.pending);
+}
+
+/** Returns the replicas of prepared children that still lack the parent's last changes. */
+function incompleteReplicas(ctx: PlanContext, split: SplitRecord) {
+  return replicasWhere(ctx, split, (info) => info?.split?.phase === "incomplete");
+}
+
+function replicasWhere(
+  { view }: PlanContext,
+  { children }: SplitRecord,
+  test: (info: ClusterInfo | undefined) => boolean,
+) {
   return children.flatMap(({ shardId, membership, places }) => {
-    const missing = places.filter(({ hostId, replicaId }) => {
-      const info = reports.replicaOn(hostId, shardId, replicaId);
-      return info === undefined || info.fault !== "" || info.pending;
-    });
-    return missing.map((place) => ({ shardId, place, votes: !membership.nonVotings.has(place.replicaId) }));
+    const found = places.filter(({ hostId, replicaId }) => test(view.reports.replicaOn(hostId, shardId, replicaId)));
+    return found.map((place) => ({ shardId, place, votes: !membership.nonVotings.has(place.replicaId) }));
   });
 }
 
@@ -323,12 +357,12 @@ function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClai
   const retirement = findSplitThatRetiredShard(db, shardId);
   if (retirement !== undefined) return asking(ctx, [retireRequest(ctx, shard, retirement)], "retiring the shard");
   if (phase === "retired") return planRecordingOfUnknownSplit(ctx, shard, report);
-  const mayThaw =
-    phase === "born"
-      ? isPublishedChild(db, shardId)
-      : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wereSplitChildrenNeverThawed(ctx, shard, splitId);
+  const isChild = phase === "born" || phase === "incomplete";
+  const mayThaw = isChild
+    ? phase === "born" && isPublishedChild(db, shardId)
+    : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wereSplitChildrenNeverThawed(ctx, shard, splitId);
   if (mayThaw) return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
-  const advice = phase === "born" ? "delete it once its parent runs again" : "its children may have taken commands";
+  const advice = isChild ? "delete it once its parent runs again" : "its children may have taken commands";
   return operationResultWithWaits("", {
     kind: "unknownSplit",
     text: `it is frozen by split ${splitId}, which the masters do not know: ${advice}`,

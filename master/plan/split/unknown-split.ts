@@ -51,7 +51,7 @@ export function wereSplitChildrenNeverThawed(ctx: PlanContext, parent: ShardReco
   const mayHaveThawed = (shardId: ShardId): boolean =>
     reports.replicasOf(shardId).some(({ info }) => {
       if (shardId === parent.shardId || info?.split?.splitId !== splitId) return false;
-      return info.split.phase !== "born" || info.applied < (info.logEnd?.index ?? 0);
+      return !["born", "incomplete"].includes(info.split.phase) || info.applied < (info.logEnd?.index ?? 0);
     });
   return (
     ctx.mayPlan &&

@@ -1,7 +1,7 @@
 /**
  * Creates the local replicas of a split's new shards (the children) from the local replica of the shard that is split
- * (the parent). The parent must be sealed, so that its state is final; see docs/internals/splitting.md. That state is
- * read once, and is streamed into the first snapshots of all children. Objects are divided on the way. The children of any
+ * (the parent). All replicas use the same state: that at the seal, or for objects that at the entry `prepare`; see
+ * docs/internals/splitting.md. It is read once, and is streamed into the first snapshots of all children. Objects are divided on the way. The children of any
  * other state machine get the whole state and the sessions, and drop their sibling's keys when they start (rsm/retain.ts).
  *
  * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced
@@ -28,8 +28,8 @@ import type { Parts } from "../parts/parts.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
-/** A replica's phase in a split. `sealedIndex` is the log index at which the new shards begin. */
-export type LocalSplit = SplitReport & { readonly sealedIndex: Index };
+/** A replica's phase in a split. `childIndex` is the log index at which the new shards begin. */
+export type LocalSplit = SplitReport & { readonly childIndex: Index };
 
 /**
  * Functions that the replicated objects provide for splits. A host uses them to read the phase of a shard's split, and
@@ -43,11 +43,16 @@ export interface ObjectShardSplitter {
    * is final) only when those messages are delivered. Only the runner knows the backlog.
    */
   backlogOf(shardId: ShardId): string | undefined;
-  /**
-   * Converts the parent's snapshot payload to the payload of one new shard. Throws before the first byte unless the
-   * parent is sealed under this split id, which means that its state is final.
-   */
-  childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
+  /** Proposes the entry `prepare`, unless the shard knows the split already, or its feature level is too low. */
+  prepare(shardId: ShardId, splitId: number): Promise<void>;
+  /** Like the state machine's `prepareSnapshot`, for the state from which the children are made. */
+  prepareSnapshot(shardId: ShardId): unknown;
+  /** Converts that snapshot's payload to the payload of one new shard. Throws before the first byte if it is another state. */
+  childPayload(payload: Chunks, request: CreateChildReplicasRequest, child: NewChild): Chunks;
+  /** Throws DL_ERR_INVALID_OPERATION if the shard has prepared its split, but this replica cannot complete the children. */
+  checkPrepared(shardId: ShardId): void;
+  /** Gives the prepared children of a sealed shard what they lack. */
+  completeChildren(shardId: ShardId): Promise<void>;
 }
 
 /** The masters' request to create this host's replicas of the new shards of a split (the children). */
@@ -88,12 +93,12 @@ export function machineSplitOf({ rsm }: Replica, featureLevel: number): LocalSpl
   if (rsm.seal.split === undefined && !maySplit) return undefined;
   const { splitId, phase, index, children } = rsm.seal.split ?? NEVER_SPLIT;
   const machine = !rsm.onDisk ? "memory" : statedSizeOf(rsm.machine) === undefined ? "diskOfUnknownSize" : "disk";
-  return { splitId, phase, machine, sealedIndex: index, ...(children.length > 0 && { children }) };
+  return { splitId, phase, machine, childIndex: index, ...(children.length > 0 && { children }) };
 }
 
 /**
  * Stores the local replicas of a split's new shards, without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless
- * the local replica of the parent shard is sealed, which means that its state is final.
+ * the local replica of the parent shard is preparing that split, or is sealed for it.
  */
 export async function storeChildReplicas(
   parts: Parts,
@@ -105,14 +110,19 @@ export async function storeChildReplicas(
   const children = request.children.filter((child) => logDb.state(child) === undefined);
   const [replica, split] = [engine.replica(shardId), host.splitOf(shardId)];
   const parent = replica && logDb.state({ shardId, replicaId: replica.replicaId })?.bootstrap;
-  if (replica === undefined || parent === undefined || split?.splitId !== splitId || split.phase !== "sealed") {
-    throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not sealed for split ${splitId}`);
+  const isReady = split?.splitId === splitId && (split.phase === "sealed" || split.phase === "preparing");
+  if (replica === undefined || parent === undefined || !isReady) {
+    throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not ready for split ${splitId}`);
   }
   const objects = split.machine === undefined ? host.objects?.splits : undefined;
   // A custom state machine in memory may add files to its snapshot, and need not support a stream beside a save.
   const stream = await (split.machine === "memory"
     ? replica.snapshotter.open({})
-    : replica.rsm.streamSnapshot(new AbortController().signal, true));
+    : replica.rsm.streamSnapshot(
+        new AbortController().signal,
+        true,
+        objects && (() => objects.prepareSnapshot(shardId)),
+      ));
   const reader = new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`);
   async function* whileWanted(): Chunks {
     for await (const chunk of reader.payload()) {
@@ -125,11 +135,11 @@ export async function storeChildReplicas(
   const shared = new SharedChunks(whileWanted(), children.length);
   try {
     const whole = objects === undefined ? { meta: stream.meta, ...(await reader.head()) } : undefined;
-    const birth = { parts, request, parent, index: split.sealedIndex, whole };
+    const birth = { parts, request, parent, index: split.childIndex, whole };
     const store = (child: NewChild): Promise<void> =>
       engine
         .whileStopped(child.shardId, (place) =>
-          land(birth, place, child, objects?.childPayload(shared.read(), { ...child, splitId }) ?? shared.read()),
+          land(birth, place, child, objects?.childPayload(shared.read(), request, child) ?? shared.read()),
         )
         .catch((error: unknown) => shared.fail(error));
     await Promise.all(children.map(store));

@@ -12,6 +12,7 @@ import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/by
 import { APPLIES_COMMAND_BATCHES, decodeCommandBatch } from "../../../shared/codec/command-batch.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
 import { estimateBytesCopiedForSnapshotRecord } from "../../../shared/types/change-budget.js";
+import { SPLIT_COST_FACTORS_METHOD, type SplitCostFactors } from "../../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type {
   App,
@@ -167,6 +168,11 @@ export class KvDiskMachine implements OnDiskStateMachine {
     const bytes = asBytes(query);
     const decoded = bytes && decodeKvQuery(bytes);
     return decoded?.op === "get" ? this.#table?.prefetch(bytesToLatin1(decoded.key)) : undefined;
+  }
+
+  /** @internal */
+  [SPLIT_COST_FACTORS_METHOD](): SplitCostFactors {
+    return { items: this.#table?.size ?? 0, workBytes: 0, copiedBytes: 0 };
   }
 
   /** @internal */

@@ -10,6 +10,7 @@ import { APPLIES_COMMAND_BATCHES } from "../../../shared/codec/command-batch.js"
 import { FUNCTION, OptionTable } from "../../../shared/input/option-table.js";
 import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
+import { SPLIT_COST_FACTORS_METHOD, type SplitCostFactors } from "../../../shared/types/replica-report.js";
 import { REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type {
   App,
@@ -123,6 +124,11 @@ export class KvMachine implements ConcurrentStateMachine {
   /** @internal */
   [MEMORY_USE](): MemoryUse {
     return this.#store.memoryUse;
+  }
+
+  /** @internal */
+  [SPLIT_COST_FACTORS_METHOD](): SplitCostFactors {
+    return { items: this.#store.size, workBytes: 0, copiedBytes: 0 };
   }
 
   /** @internal */

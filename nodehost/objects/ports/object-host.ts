@@ -11,6 +11,7 @@ export interface ObjectHost
     // Events of the host and its replicas
     | "observe"
     | "leaderUpdates"
+    | "onReportDue"
     // Replicas
     | "machineOf"
     | "getShardInfo"

@@ -118,6 +118,8 @@ export interface ReplicaPort {
    * disk.
    */
   compact?(): void;
+  /** Makes the host report to the masters now. Absent without a host. */
+  report?(): void;
   /** Shares out the host's CPU time among its shards, in time slices. Undefined without a host, as in `TestObjects`. */
   readonly slices?: CallScheduler;
   /** Resolves when the next step of background work may run. Undefined without a host. */

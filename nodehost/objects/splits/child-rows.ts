@@ -1,14 +1,21 @@
 /**
  * Decides which objects and rows (state/stores/shard-data.ts) of a split's parent go to a child, and recomputes the
- * child's totals. This relies on the order within a snapshot: all objects come before the first row.
+ * child's totals. This relies on the order within a snapshot: all objects come before the first row. The same holds for
+ * the later changes of a parent that has prepared its split.
  */
 
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hashKeyBytesToSlot, hashKeyToSlot } from "../../../shared/codec/slots.js";
-import { decodeIndexValue, readSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
+import {
+  decodeIndexValue,
+  encodeSortableNumber,
+  readSortableNumber,
+  SORTABLE_NUMBER_CHARS,
+} from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue, isPlain, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { InheritedEntry } from "../state/apply-inheritance.js";
 import { INDEX_FAILURE_MARKER, isIndexFailure } from "../state/formats/data-changes.js";
-import { readObjectRowRefs } from "../state/formats/stored-object.js";
+import { type ObjectRowRefs, readObjectRowRefs, type StoredObject } from "../state/formats/stored-object.js";
 import { CHANGE_LOG_PREFIX } from "../state/stores/change-log.js";
 import { FINGERPRINT_ROW_PREFIX, feedItemOf } from "../state/stores/feed-fingerprints.js";
 import {
@@ -28,13 +35,15 @@ import {
   readKeyTotals,
   writeKeyTotals,
 } from "../state/stores/remembered-keys.js";
+import type { StagedImportRows } from "../state/stores/shard-data.js";
 import { IMPORT_HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/stores/timer-rows.js";
 
 /** Length of an index's key prefix (`StoredIndex.start`). */
 const START_CHARS = SORTABLE_NUMBER_CHARS + 1;
 const WORD_BITS = 30;
 
-type WriteRow = (w: ValueWriter) => unknown;
+/** True for the hash slots of a child. */
+export type HasSlot = (slot: number) => boolean;
 
 /** The objects of one type. */
 interface Tally {
@@ -52,7 +61,8 @@ interface Tally {
  * Decides which objects and rows of a split's parent shard go to one child shard, and recomputes the child's totals.
  */
 export class ChildRows {
-  readonly #has: (slot: number) => boolean;
+  readonly has: HasSlot;
+  readonly #writer = new ValueWriter();
   /**
    * A bit set of the ids that belong to the other child of the split: its collection ids, and its objects' incarnations
    * (the ids under which their timers are stored). Both kinds of id come from the same counter, so they cannot collide.
@@ -76,8 +86,8 @@ export class ChildRows {
   #keyTotals: KeyTotals | undefined;
   #keyBytes = 0;
 
-  constructor(has: (slot: number) => boolean) {
-    this.#has = has;
+  constructor(has: HasSlot) {
+    this.has = has;
   }
 
   /**
@@ -87,26 +97,43 @@ export class ChildRows {
   keepsObject(r: ValueReader, bytes: Uint8Array, end: number): boolean {
     if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());
     const tally = this.#last;
-    tally.all += 1;
-    const isKept = this.#has(hashKeyBytesToSlot(bytes, r.skipBlob(), r.offset));
+    const isKept = this.has(hashKeyBytesToSlot(bytes, r.skipBlob(), r.offset));
     r.varint();
     const version = r.varint();
-    if (isKept) {
-      tally.kept += 1;
-      if (version > 1) tally.versions.set(version, (tally.versions.get(version) ?? 0) + 1);
-      return true;
-    }
+    count(tally, isKept, version, 1);
+    if (isKept) return true;
     r.varint();
     r.skipValue();
-    if (r.offset >= end) return false;
-    const { collections, incarnation } = readObjectRowRefs(new ValueReader(bytes.subarray(r.offset, end)));
-    for (const { id } of collections) this.#addForeign(id);
-    if (incarnation !== 0) this.#addForeign(incarnation);
+    if (r.offset < end) this.#addForeignRefs(readObjectRowRefs(new ValueReader(bytes.subarray(r.offset, end))));
     return false;
   }
 
-  /** True if the child gets this row. Returns false for the rows that `totals` rewrites. */
-  keepsRow(r: ValueReader): boolean {
+  /** Counts an object that has changed since the snapshot, where it had `oldVersion` or 0. True if its key is the child's. */
+  changeObject(type: string, key: string, oldVersion: number, stored: StoredObject | undefined): boolean {
+    const [tally, isKept] = [this.#tallyOf(type), this.has(hashKeyToSlot(key))];
+    if (oldVersion > 0) count(tally, isKept, oldVersion, -1);
+    if (stored !== undefined) count(tally, isKept, stored.version, 1);
+    if (!isKept && stored?.refs !== undefined) this.#addForeignRefs(stored.refs);
+    return isKept;
+  }
+
+  /** Counts a row that has changed since the snapshot, where it had the value `old`. Yields the changes of the child. */
+  *changeRow(row: InheritedEntry, old: Uint8Array | undefined): Iterable<InheritedEntry> {
+    const { prefix, key, value } = row;
+    const keeps = (bytes: Uint8Array | undefined, sign: number): boolean =>
+      bytes !== undefined &&
+      this.keepsRow(new ValueReader(this.#writer.begin("a row").text(prefix).text(key).blob(bytes).since(0)), sign);
+    keeps(old, -1);
+    if (keeps(value, 1)) yield row;
+    // The child may have the row even if it now belongs to the sibling, because it may have been staged.
+    else if (old !== undefined) yield { prefix, key, value: undefined };
+    // An object of the sibling has taken over staged rows, which this child has too.
+    const id = prefix === "staged" && old !== undefined ? (decodeValue(old) as StagedImportRows).id : 0;
+    if (this.#isForeign(id)) yield { prefix: "garbage", key: encodeSortableNumber(id), value: Buffer.from("rows") };
+  }
+
+  /** True if the child gets this row. Returns false for the rows that `totals` rewrites. The sign -1 takes a row out of the totals. */
+  keepsRow(r: ValueReader, sign = 1): boolean {
     if (!r.skips(this.#prefix)) this.#prefix = r.text();
     const prefix = this.#prefix;
     if (
@@ -123,10 +150,10 @@ export class ChildRows {
     const key = r.text();
     switch (prefix) {
       case "entries":
-        return this.#keepsEntry(key);
+        return this.#keepsEntry(key, sign);
       case IMPORT_HELD_OBJECT_ROW_PREFIX:
       case IMPORT_PROGRESS_ROW_PREFIX:
-        return this.#has(hashKeyToSlot(objectKeyOfRowKey(key)));
+        return this.has(hashKeyToSlot(objectKeyOfRowKey(key)));
       // "staged" rows are uploaded by an import ahead of their object. They do not name that object, so both children
       // get them. The child without the object eventually discards them as abandoned.
       case "staged":
@@ -138,20 +165,21 @@ export class ChildRows {
         return true;
       // Both children get the epoch of each type, whose key has no space.
       case FINGERPRINT_ROW_PREFIX:
-        return !key.includes(" ") || this.#has(hashKeyToSlot(feedItemOf(key.slice(key.indexOf(" ") + 1)).key));
+        return !key.includes(" ") || this.has(hashKeyToSlot(feedItemOf(key.slice(key.indexOf(" ") + 1)).key));
       case KEY_ROW_PREFIX:
       case OVERFLOW_ROW_PREFIX:
-        return this.#has(new ValueReader(r.blob()).varint());
+        return this.has(new ValueReader(r.blob()).varint());
       case KEY_ORDER_ROW_PREFIX: {
         const { slot, bytes } = readKeyAge(new ValueReader(r.blob()));
-        if (this.#has(slot)) this.#keyBytes += bytes;
-        return this.#has(slot);
+        if (this.has(slot)) this.#keyBytes += sign * bytes;
+        return this.has(slot);
       }
       case KEY_TOTALS_ROW_PREFIX:
-        this.#keyTotals = readKeyTotals(new ValueReader(r.blob()));
+        this.#keyTotals = sign > 0 ? readKeyTotals(new ValueReader(r.blob())) : undefined;
         return false;
       case "indexSets":
-        this.#indexSets.set(key, indexSetOf(decodeValue(r.blob())));
+        if (sign > 0) this.#indexSets.set(key, indexSetOf(decodeValue(r.blob())));
+        else this.#indexSets.delete(key);
         return false;
       case "versions":
       case "census":
@@ -166,14 +194,18 @@ export class ChildRows {
    * The split has read every object of the parent by now. So the counts are complete, even if the parent was still
    * recounting its objects (state/stores/version-counts.ts).
    */
-  *totals(): Iterable<WriteRow> {
+  *totals(): Iterable<InheritedEntry> {
     if (this.#keyTotals !== undefined) {
       const totals = { ...this.#keyTotals, bytes: this.#keyBytes };
-      yield row(KEY_TOTALS_ROW_PREFIX, "", writeKeyTotals(new ValueWriter(), totals).finish());
+      yield { prefix: KEY_TOTALS_ROW_PREFIX, key: "", value: writeKeyTotals(new ValueWriter(), totals).finish() };
     }
     for (const [type, { versions }] of this.#types) {
-      for (const [version, count] of versions) {
-        yield row("versions", `${type} ${version}`, Buffer.from(String(count)));
+      for (const [version, objects] of versions) {
+        yield {
+          prefix: "versions",
+          key: `${type} ${version}`,
+          value: objects > 0 ? Buffer.from(String(objects)) : undefined,
+        };
       }
     }
     for (const [type, set] of this.#indexSets) {
@@ -186,21 +218,26 @@ export class ChildRows {
         filled: all === 0 ? 0 : Math.floor((index.filled * kept) / all),
         failed: this.#leftOut.get(index.start) ?? 0,
       }));
-      yield row("indexSets", type, encodeValue({ ...set, indexes }, "indexSets"));
+      yield { prefix: "indexSets", key: type, value: encodeValue({ ...set, indexes }, "indexSets") };
     }
   }
 
-  #keepsEntry(key: string): boolean {
+  #keepsEntry(key: string, sign: number): boolean {
     const place = key.slice(START_CHARS);
-    if (!isIndexFailure(place)) return this.#has(hashKeyToSlot(decodeIndexValue(place).rest));
-    if (!this.#has(hashKeyToSlot(place.slice(INDEX_FAILURE_MARKER.length)))) return false;
+    if (!isIndexFailure(place)) return this.has(hashKeyToSlot(decodeIndexValue(place).rest));
+    if (!this.has(hashKeyToSlot(place.slice(INDEX_FAILURE_MARKER.length)))) return false;
     const start = key.slice(0, START_CHARS);
-    this.#leftOut.set(start, (this.#leftOut.get(start) ?? 0) + 1);
+    this.#leftOut.set(start, (this.#leftOut.get(start) ?? 0) + sign);
     return true;
   }
 
   #tallyOf(type: string): Tally {
     return this.#types.getOrInsertComputed(type, () => ({ type, all: 0, kept: 0, versions: new Map() }));
+  }
+
+  #addForeignRefs({ collections, incarnation }: ObjectRowRefs): void {
+    for (const { id } of collections) this.#addForeign(id);
+    if (incarnation !== 0) this.#addForeign(incarnation);
   }
 
   #addForeign(id: number): void {
@@ -220,6 +257,8 @@ function indexSetOf(value: unknown): IndexSet {
   throw new MalformedError("the indexes of a type are not a list");
 }
 
-function row(prefix: string, key: string, value: Uint8Array): WriteRow {
-  return (w) => w.text(prefix).text(key).blob(value);
+function count(tally: Tally, isKept: boolean, version: number, sign: number): void {
+  tally.all += sign;
+  if (isKept) tally.kept += sign;
+  if (isKept && version > 1) tally.versions.set(version, (tally.versions.get(version) ?? 0) + sign);
 }

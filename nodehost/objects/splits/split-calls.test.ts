@@ -201,6 +201,8 @@ test("a frozen shard delivers its messages to itself, even if it must rewind the
   await shards.world.when("the message is sent", () => machine.outbox.all.size > 0);
   apply(encodeFreezeEntry(1, 1));
   await shards.world.until(told);
+  await shards.seal(1);
+  await shards.operate(1, "thaw", { splitId: 1 });
   await shards.split(1);
   await shards.world.run(10_000);
   assert.deepEqual(await shards.call("a", "items"), ["old", "new"]);

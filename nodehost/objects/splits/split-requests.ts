@@ -1,25 +1,21 @@
 /**
- * The replica's side of a split: it handles the masters' requests, and reports the state of the split. Each request
+ * The replica's side of a split: it handles the masters' requests. Each request
  * runs after a linearizable read point, so it sees the effect of earlier requests. A request that has already been
  * applied proposes nothing, so the masters may poll by repeating the request.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { SplitFreezeResult, SplitRetireRequest, SplitStepRequest } from "../../../shared/objects/split.js";
-import type { ShardId } from "../../../shared/types/ids.js";
-import { SPLIT_PHASES } from "../../../shared/types/split.js";
-import type { HostCalls, HostObjectRuntime } from "../../api/host-calls.js";
 import type { CallOptions } from "../../api/options/call-options.js";
 import { commitEntry, type ReplicaPort } from "../ports/replica-port.js";
 import {
   encodeFreezeEntry,
   encodeRetireEntry,
   encodeThawEntry,
+  isPreparingSplit,
   isRetiredBySplit,
   isSealedForSplit,
 } from "../state/formats/split.js";
-import { BaseObjectMachine } from "../state/machine.js";
 import { isPausedAfterRestore } from "../state/shard-state.js";
-import { deriveChildSnapshot } from "./split.js";
 
 interface Request {
   readonly replica: ReplicaPort;
@@ -35,7 +31,7 @@ export async function freezeForSplit(
   { replica, options }: Request,
 ): Promise<SplitFreezeResult> {
   const { machine, shardId } = replica;
-  if (splitId > machine.split.splitId) {
+  if (splitId > machine.split.splitId || isPreparingSplit(machine.split, splitId)) {
     if (isRetiredBySplit(machine)) throw refusal(`shard ${shardId} was split already`);
     if (isPausedAfterRestore(machine))
       throw refusal(`shard ${shardId} is a paused copy: resume its keyspace before a split`);
@@ -50,8 +46,10 @@ export async function freezeForSplit(
  */
 export async function unfreezeShard({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine } = replica;
-  const known = machine.split.splitId;
-  if (isRetiredBySplit(machine) || splitId < known || (splitId === known && !machine.isFrozen)) return;
+  const { splitId: known, preparedIndex, awaitedPart } = machine.split;
+  const isThawed = splitId === known && !machine.isFrozen && preparedIndex === 0;
+  if (isRetiredBySplit(machine) || splitId < known || isThawed) return;
+  if (awaitedPart > 0) throw refusal(`shard ${replica.shardId} lacks the last changes of its parent`);
   await commitEntry(replica, encodeThawEntry(splitId), options.timeoutMs);
 }
 
@@ -70,25 +68,4 @@ export async function retireSplitParent(step: SplitRetireRequest, { replica, opt
 
 function refusal(what: string): OpError {
   return new OpError("DL_ERR_INVALID_OPERATION", what);
-}
-
-/**
- * Returns the host's hooks for splits. With them, the host reports each object shard's split state to the masters, and
- * derives a child shard's snapshot from its parent's snapshot.
- */
-export function createSplitHooks(
-  host: Pick<HostCalls, "machineOf" | "slicer">,
-  backlogOf: (shardId: ShardId) => string | undefined,
-): NonNullable<HostObjectRuntime["splits"]> {
-  const nextStep = (): Promise<void> | undefined => host.slicer.nextStep("urgent");
-  return {
-    backlogOf,
-    splitOf(shardId) {
-      const machine = host.machineOf(shardId);
-      if (!(machine instanceof BaseObjectMachine)) return undefined;
-      const { splitId, phase, sealedIndex, children } = machine.split;
-      return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex, ...(children.length > 0 && { children }) };
-    },
-    childPayload: (payload, child) => deriveChildSnapshot(payload, { ...child, nextStep }),
-  };
 }

@@ -9,9 +9,9 @@ import { hashKeyBytesToSlot, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../..
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { decodeIndexValue, encodeSortableNumber, readSortableNumber } from "../../../shared/objects/order.js";
-import { SPLIT_COST_FACTORS_METHOD } from "../../../shared/objects/port.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { SPLIT_COST_FACTORS_METHOD } from "../../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES } from "../../../shared/types/storage.js";
 import { mode } from "../../../test/kit/import-target.js";
 import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
@@ -19,6 +19,7 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { collection, defineObject, encodeValue, type ObjectDefinition, Refusal } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
+import { encodeSweepRowsEntry } from "../state/formats/data-changes.js";
 import {
   encodeFeatureLevelEntry,
   encodeIncomingMessagesEntry,
@@ -27,10 +28,12 @@ import {
   encodeVersionAnnouncementEntry,
 } from "../state/formats/entry.js";
 import { encodeOutcomesEntry } from "../state/formats/outcome.js";
-import { encodeFreezeEntry, encodeRetireEntry } from "../state/formats/split.js";
+import { encodeFreezeEntry, encodeRetireEntry, encodeThawEntry } from "../state/formats/split.js";
 import { createPlainMessage } from "../state/formats/task.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
+import { readSnapshotHead, SnapshotFrameParser, writeSnapshotHead } from "../state/snapshot.js";
+import { encodeForgetKeysEntry } from "../state/stores/remembered-keys.js";
 import { TableCache } from "../table/table-cache.js";
 
 const NEVER = new AbortController().signal;
@@ -70,6 +73,8 @@ function boxOf(version: number): ObjectDefinition {
         send(Box, key, "late", now + HOUR_MS);
       },
       ring: ({ state }, what: string) => void state.rung.push(what),
+      drop: ({ remove }) => remove(),
+      echo: (_, length: number) => "x".repeat(length),
       late({ state, now }, fromMs: number) {
         if (now < fromMs) throw new Error("too early");
         state.rung.push("message");
@@ -122,6 +127,115 @@ test("each object goes to one child with its rows, index entries, timers and fai
   shards.aheadMs = HOUR_MS;
   await shards.world.run(120_000);
   for (const key of KEYS) assert.deepEqual(await shards.call(key, "rung"), ["alarm", "message", "timer"]);
+});
+
+/** Returns the frames of a snapshot, in no particular order, and what its head passes on. */
+async function contentOf(machine: ObjectMachine) {
+  const frames: string[] = [];
+  const parser = new SnapshotFrameParser({
+    onHead() {},
+    onFrame: (section, bytes, start, end) => frames.push(`${section} ${bytes.toString("latin1", start, end)}`),
+  });
+  await machine.saveSnapshot(machine.prepareSnapshot(), { write: async (bytes) => parser.add(bytes) }, NEVER);
+  const { index: _, announced: __, ...head } = parser.end();
+  return { head, frames: frames.sort(), tasks: [...machine.tasks.all.keys()], bytes: machine.answers.bytes };
+}
+
+for (const seed of [1, 2, 3, 4, 5, 6]) {
+  test(`prepared children equal those that are made from the sealed parent, seed ${seed}`, async () => {
+    const random = seededRandom(seed);
+    const shards = await filled(KEYS.slice(4));
+    const state = (name: string) => encodeValue({ name, rung: [], text: "x".repeat(random.int(40_000)) }, "state");
+    const importOne = (key: string, more = {}) =>
+      shards.operate(1, "import", {
+        records: [{ type: "box", key, state: state(`name ${random.int(9)}`), ...more }],
+        replace: true,
+        mode,
+      });
+    const staged: string[] = [];
+    let ids = 0;
+    const changes = [
+      (key: string) => shards.call(key, "fill").catch(() => {}),
+      (key: string) => shards.call(key, "drop"),
+      (key: string) =>
+        shards.call(key, "echo", [random.int(60_000)], {
+          id: { client: "slow", number: ++ids, latestMs: shards.now + 200_000, confirmed: 0 },
+        }),
+      (key: string) =>
+        shards.call(key, "ring", ["keyed"], {
+          id: { client: `key ${++ids}`, number: 1, latestMs: shards.now + 300_000, confirmed: 0 },
+        }),
+      importOne,
+      () =>
+        shards
+          .machine()
+          .update([{ index: shards.machine().index + 1, cmd: encodeForgetKeysEntry(random.int(ids + 1) >> 1) }]),
+      () =>
+        shards.operate(1, "stage", {
+          type: "box",
+          collection: "lines",
+          id: `s${staged.push(`s${staged.length + 1}`)}`,
+          part: 0,
+          rows: [[1, encodeValue(7, "row")]],
+        }),
+      (key: string) => {
+        const id = staged[random.int(staged.length || 1)] ?? "";
+        const collections = [{ name: "lines", last: 1, rows: [], staged: { id, parts: 1 } }];
+        return importOne(key, shards.machine().data.staged(id) ? { collections } : {});
+      },
+      () => shards.world.run(1_000),
+    ];
+    const change = async (): Promise<void> => {
+      for (let left = 80; left > 0; left--)
+        await changes[random.int(changes.length)]?.(KEYS[random.int(KEYS.length)] ?? "");
+    };
+    await change();
+    const split = await shards.prepare(1);
+    if (seed % 2 === 0) shards.aheadMs = HOUR_MS;
+    await change();
+    await shards.freeze(split);
+    const sealed = Buffer.concat(await shards.snapshot());
+    const headEnd = 4 + sealed.readUInt32LE(0);
+    const head = readSnapshotHead(new ValueReader(sealed.subarray(4, headEnd)));
+    const w = new ValueWriter();
+    const frame = w.beginFrame();
+    writeSnapshotHead(w, { ...head, split: { ...head.split, preparedIndex: 0 } }).endFrame(frame);
+    const unprepared = [w.finish(), sealed.subarray(headEnd)];
+
+    // A child may restart between any two parts, and the masters may repeat their request.
+    const completing = shards.splits.completeChildren(1);
+    await shards.world.when("a child has a part", () => shards.machine(2).split.awaitedPart !== 1);
+    assert.ok(shards.machine(2).split.awaitedPart > 1);
+    assert.equal(await (await restored(await shards.snapshot(2))).getHash(), await shards.machine(2).getHash());
+    await shards.world.until(Promise.all([completing, shards.splits.completeChildren(1)]));
+    for (const child of split.children) {
+      const pair = [
+        await restored(await shards.snapshot(child.shardId)),
+        await restored(await childOf(unprepared, { splitId: 1, ...child })),
+      ];
+      // They may differ in the garbage of the sibling.
+      for (const cmd of [encodeThawEntry(1), encodeSweepRowsEntry([])])
+        for (const machine of pair) machine.update([{ index: machine.index + 1, cmd }]);
+      const [prepared, expected] = await Promise.all(pair.map(contentOf));
+      assert.deepEqual(prepared, expected);
+    }
+  });
+}
+
+test("a replica that has lost its preparation refuses to make or complete children, which then never thaw", async () => {
+  const shards = await filled();
+  const split = await shards.prepare(1);
+  const refused = { code: "DL_ERR_INVALID_OPERATION" };
+  await shards.call("new", "fill");
+  await shards.restart();
+  assert.throws(() => shards.splits.checkPrepared(1), refused);
+  await assert.rejects(childOf(await shards.snapshot(), LOWER), refused);
+  await assert.rejects(shards.complete(split), refused);
+  await assert.rejects(childOf(await shards.snapshot(), LOWER), refused);
+  await assert.rejects(shards.operate(2, "thaw", { splitId: 1 }), refused);
+  await shards.operate(1, "thaw", { splitId: 1 });
+  await shards.split(1);
+  assert.ok(shards.machine(shards.shardOf("new")).find("box", "new"));
 });
 
 test("revisions, incarnations, task ids and time continue from those of the parent", async () => {

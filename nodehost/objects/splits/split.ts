@@ -1,6 +1,7 @@
 /**
- * Creates the first snapshot of a split's child from the snapshot of its parent, in one pass and without a host. The
- * parent must be sealed, so that whatever a child inherits no longer changes.
+ * Creates the first snapshot of a split's child from the snapshot of its parent, in one pass and without a host. That is
+ * the parent's state at the entry `prepare`, and child-changes.ts later adds the rest. Below feature level 12 it is the
+ * state of the sealed parent, and the child is complete.
  *
  * A child gets everything except what is known to belong to its sibling. So it gets the data of the objects in its own
  * hash slots, and a copy of all data that belongs to no object: clients' stored answers, counters, the last message
@@ -19,12 +20,20 @@ import { readObjectMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { isSealedForSplit, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/formats/split.js";
+import {
+  childIndexOf,
+  isPreparingSplit,
+  isSealedForSplit,
+  NEVER_SPLIT,
+  SplitPhase,
+  toInheritedReplicaId,
+} from "../state/formats/split.js";
 import { isEffect } from "../state/formats/task.js";
 import {
   EMPTY_FRAME,
   SNAPSHOT_SECTIONS,
   SnapshotFrameParser,
+  type SnapshotHead,
   type SnapshotHeadWithCounts,
   type SnapshotSection,
   UNKNOWN_FRAME_COUNT,
@@ -32,30 +41,26 @@ import {
 } from "../state/snapshot.js";
 import { readObjectKeyOfOneCallClient } from "../state/stores/stored-answers.js";
 import { readTask, type Task, writeTask } from "../state/stores/task-store.js";
-import { ChildRows } from "./child-rows.js";
+import type { ChildRows, HasSlot } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
+type Counts = Pick<SnapshotHeadWithCounts, SnapshotSection>;
 
 /** The amount of input that takes about a millisecond to process. */
 const STEP_BYTES = 64 * 1024;
 
-/**
- * Tells `deriveChildSnapshot` which child's snapshot to create. The child is identified by its split and its range of
- * hash slots.
- */
+/** Tells `deriveChildSnapshot` which child's snapshot to create. */
 export interface ChildSnapshotOptions {
   readonly splitId: number;
-  readonly firstSlot: number;
-  /** The child's last hash slot, inclusive. */
-  readonly lastSlot: number;
+  /** A new instance for the child's hash slots. */
+  readonly rows: ChildRows;
   readonly nextStep?: StepScheduler;
 }
 
 /**
- * Converts the snapshot of a split's parent into that of a child. The parent must be sealed, which means that whatever
- * a child inherits no longer changes. The child starts frozen (its calls wait) under the same split id, at the log
- * index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent is
- * sealed under that id, and MalformedError for an invalid snapshot.
+ * Converts the snapshot of a split's parent into that of a child, which starts frozen (its calls wait) under the same split
+ * id. Throws DL_ERR_INVALID_OPERATION before the first byte unless it is the snapshot from which all replicas make the
+ * children of that split, and MalformedError for an invalid snapshot.
  */
 export async function* deriveChildSnapshot(payload: Chunks, options: ChildSnapshotOptions): Chunks {
   const child = new ChildSnapshot(options);
@@ -78,9 +83,30 @@ export async function* deriveChildSnapshot(payload: Chunks, options: ChildSnapsh
   yield child.take();
 }
 
+/** Returns the head of a child's snapshot, without the counts of its frames. */
+export function childHeadOf(parent: SnapshotHead, awaitedPart: number): SnapshotHeadWithCounts {
+  const { splitId, phase, sealedLevel } = parent.split;
+  const [index, level] = [childIndexOf(parent.split), phase === SplitPhase.Sealed ? sealedLevel : parent.level];
+  const announced = new Map([...parent.split.announced].map(([id, one]) => [toInheritedReplicaId(id), one]));
+  const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born, awaitedPart };
+  const counts = Object.fromEntries(SNAPSHOT_SECTIONS.map((section) => [section, UNKNOWN_FRAME_COUNT])) as Counts;
+  return { ...parent, ...counts, index, level, announced, holds: [], split };
+}
+
+/** True if the child gets the stored answers of the client whose frame `r` reads. */
+export function keepsClient(r: ValueReader, has: HasSlot): boolean {
+  const key = readObjectKeyOfOneCallClient(r);
+  return key === undefined || has(hashKeyToSlot(key));
+}
+
+/** Returns a task as the child stores it, or undefined if it belongs to the sibling. */
+export function inheritedTaskOf(task: Task, has: HasSlot): Task | undefined {
+  if (!has(hashKeyToSlot(task.key))) return undefined;
+  return isEffect(task) && task.runner !== 0 ? { ...task, runner: toInheritedReplicaId(task.runner) } : task;
+}
+
 class ChildSnapshot {
   readonly #splitId: number;
-  readonly #has: (slot: number) => boolean;
   readonly #rows: ChildRows;
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
@@ -95,11 +121,12 @@ class ChildSnapshot {
   /** The index in `SNAPSHOT_SECTIONS` of the section that is being written. */
   #section = 0;
   #dividesAnswers = false;
+  /** A prepared child gets the stored answers and the effects that were given up later, all at once. */
+  #isPrepared = false;
 
-  constructor({ splitId, firstSlot, lastSlot }: ChildSnapshotOptions) {
+  constructor({ splitId, rows }: ChildSnapshotOptions) {
     this.#splitId = splitId;
-    this.#has = (slot) => firstSlot <= slot && slot <= lastSlot;
-    this.#rows = new ChildRows(this.#has);
+    this.#rows = rows;
   }
 
   take(): Uint8Array {
@@ -108,15 +135,13 @@ class ChildSnapshot {
   }
 
   onHead(parent: SnapshotHeadWithCounts): void {
-    const splitId = this.#splitId;
-    if (!isSealedForSplit(parent.split, splitId))
-      throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
-    const { sealedIndex: index, sealedLevel: level } = parent.split;
-    this.#dividesAnswers = shardSupports(level, "dividedAnswers");
-    const announced = new Map([...parent.split.announced].map(([id, one]) => [toInheritedReplicaId(id), one]));
-    const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
-    const counts = Object.fromEntries(SNAPSHOT_SECTIONS.map((section) => [section, UNKNOWN_FRAME_COUNT]));
-    this.#write((w) => writeSnapshotHead(w, { ...parent, ...counts, index, level, announced, holds: [], split }));
+    const [splitId, { split, index }] = [this.#splitId, parent];
+    this.#isPrepared = isPreparingSplit(split, splitId) && index === split.preparedIndex;
+    if (!this.#isPrepared && !(isSealedForSplit(split, splitId) && split.preparedIndex === 0))
+      throw new OpError("DL_ERR_INVALID_OPERATION", `this replica does not have the state for split ${splitId}`);
+    const head = childHeadOf(parent, Number(this.#isPrepared));
+    this.#dividesAnswers = shardSupports(head.level, "dividedAnswers");
+    this.#write((w) => writeSnapshotHead(w, head));
   }
 
   /**
@@ -151,7 +176,8 @@ class ChildSnapshot {
   enter(position: number): void {
     this.#flush();
     for (; this.#section < position; this.#section++) {
-      if (SNAPSHOT_SECTIONS[this.#section] === "rows") for (const write of this.#rows.totals()) this.#write(write);
+      for (const { prefix, key, value } of SNAPSHOT_SECTIONS[this.#section] === "rows" ? this.#rows.totals() : [])
+        if (value !== undefined) this.#write((w) => w.text(prefix).text(key).blob(value));
       this.#pieces.push(EMPTY_FRAME);
     }
   }
@@ -162,30 +188,25 @@ class ChildSnapshot {
       case "objects":
         return this.#rows.keepsObject(r, this.#input, end);
       case "answers":
-        return this.#keepsClient(r);
+        return !this.#isPrepared && (!this.#dividesAnswers || keepsClient(r, this.#rows.has));
       case "tasks":
         return this.#keepsTask(readTask(new ValueReader(this.#input.subarray(r.offset, end))));
       case "sent":
+        if (this.#isPrepared) return false;
         throw new MalformedError("a sealed shard has a message in its outbox");
       case "rows":
         return this.#rows.keepsRow(r);
       case "givenUp":
         r.varint();
         r.varint();
-        return this.#has(hashKeyToSlot(readObjectMessage(r).key));
+        return !this.#isPrepared && this.#rows.has(hashKeyToSlot(readObjectMessage(r).key));
     }
   }
 
-  #keepsClient(r: ValueReader): boolean {
-    const key = this.#dividesAnswers ? readObjectKeyOfOneCallClient(r) : undefined;
-    return key === undefined || this.#has(hashKeyToSlot(key));
-  }
-
   #keepsTask(task: Task): boolean {
-    if (!this.#has(hashKeyToSlot(task.key))) return false;
-    if (!isEffect(task) || task.runner === 0) return true;
-    this.#write((w) => writeTask(w, { ...task, runner: toInheritedReplicaId(task.runner) }));
-    return false;
+    const inherited = inheritedTaskOf(task, this.#rows.has);
+    if (inherited !== undefined && inherited !== task) this.#write((w) => writeTask(w, inherited));
+    return inherited === task;
   }
 
   #write(content: (w: ValueWriter) => unknown): void {

@@ -266,11 +266,12 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
 
   override async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
     const save = (to: SnapshotSink): Promise<void> => super.saveSnapshot(prepared, to, signal);
-    try {
-      await (this.#disk?.scan((pass) => save({ write: (bytes) => sink.write(bytes).then(pass) })) ?? save(sink));
-    } finally {
-      this.#openViews -= 1;
-    }
+    await (this.#disk?.scan((pass) => save({ write: (bytes) => sink.write(bytes).then(pass) })) ?? save(sink));
+  }
+
+  protected override closeView(view: SnapshotStateView): void {
+    super.closeView(view);
+    this.#openViews -= 1;
   }
 
   async sync(): Promise<void> {

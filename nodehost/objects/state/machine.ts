@@ -20,13 +20,13 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import { successorKey } from "../../../shared/objects/order.js";
-import { HOLDS_OBJECTS_MARKER, SPLIT_COST_FACTORS_METHOD } from "../../../shared/objects/port.js";
+import { HOLDS_OBJECTS_MARKER } from "../../../shared/objects/port.js";
 import { type PlainObjectOrArray, readStateRoot, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { HASH_IN_STEPS, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
-import type { SplitCostFactors } from "../../../shared/types/replica-report.js";
+import { SPLIT_COST_FACTORS_METHOD, type SplitCostFactors } from "../../../shared/types/replica-report.js";
 import { PASSES_SIZE_LIMIT } from "../../../shared/types/shard-limits.js";
 import { BOOKKEEPING_BYTES, ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import {
@@ -40,6 +40,7 @@ import {
 } from "../../rsm/state-machine.js";
 import { TableCache } from "../table/table-cache.js";
 import { applyImport, applyReleaseTimers } from "./apply-import.js";
+import { applyInheritedItems } from "./apply-inheritance.js";
 import {
   addToOutbox,
   applyEffectAttemptBatch,
@@ -107,6 +108,7 @@ import {
   type ObjectMachineOptions,
   readRow,
   readSnapshot,
+  readSnapshotHead,
   type ShardStateWithoutTables,
   SNAPSHOT_PIECE_BYTES,
   type SnapshotHead,
@@ -114,6 +116,7 @@ import {
   writeSnapshot,
   writeSnapshotHead,
 } from "./snapshot.js";
+import { SplitPreparation } from "./split-preparation.js";
 import { CHANGE_LOG_PREFIX, ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./stores/change-log.js";
 import { GivenUpEffects, TaskIds, writeGivenUpEffect } from "./stores/given-up-effects.js";
 import { Outbox } from "./stores/outbox.js";
@@ -166,6 +169,9 @@ interface EntryRule {
   apply(machine: BaseObjectMachine, r: ValueReader, kind: number): Result | void;
 }
 
+const KINDS_OF_A_SPLIT: readonly number[] = (["Prepare", "Freeze", "Inherit", "Messages", "Envelopes"] as const).map(
+  (name) => EntryKind[name],
+);
 const UNKNOWN_KIND: EntryRule = { apply: () => MALFORMED };
 
 function byKind(rules: Record<keyof typeof EntryKind, EntryRule>): readonly (EntryRule | undefined)[] {
@@ -237,6 +243,7 @@ export abstract class BaseObjectMachine {
   #level = INITIAL_FEATURE_LEVEL;
   #holds: BackupHolds = [];
   #split = NEVER_SPLIT;
+  #preparation: SplitPreparation | undefined;
   #shapes = NO_SHAPES;
   #changeLog: ChangeLog | undefined;
   #replayBytes = 0;
@@ -268,6 +275,11 @@ export abstract class BaseObjectMachine {
 
   get split(): SplitState {
     return this.#split;
+  }
+
+  /** Set from the entry `prepare` of a split until its end, unless this replica was restored meanwhile. */
+  get preparation(): SplitPreparation | undefined {
+    return this.#preparation;
   }
 
   /**
@@ -476,6 +488,8 @@ export abstract class BaseObjectMachine {
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
     Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readFeatureLevelEntry(r)) },
+    Prepare: { needs: "splitsPrepare", frozen: "all", apply: (m, r, kind) => m.#applySplitStep(r, kind) },
+    Inherit: { needs: "splitsPrepare", frozen: "all", isUpkeep: true, apply: (m, r) => m.#inherit(r) },
     Freeze: { needs: "splits", frozen: "all", apply: (m, r, kind) => m.#applySplitStep(r, kind) },
     Thaw: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
     Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
@@ -495,12 +509,11 @@ export abstract class BaseObjectMachine {
   }
 
   /**
-   * A shard at its `maxBytes` can still be split. For that it must freeze, and accept the messages that drain its outbox
-   * and those of other shards. The inbox has its own bound.
+   * A shard at its `maxBytes` can still be split. For that it must take the steps of a split, and accept the messages that
+   * drain its outbox and those of other shards. The inbox has its own bound.
    */
   [PASSES_SIZE_LIMIT](entry: Uint8Array): boolean {
-    const kind = readEntryKind(new ValueReader(entry));
-    return kind === EntryKind.Freeze || kind === EntryKind.Messages || kind === EntryKind.Envelopes;
+    return KINDS_OF_A_SPLIT.includes(readEntryKind(new ValueReader(entry)));
   }
 
   [HAS_FREE_PAGES](): boolean {
@@ -577,11 +590,36 @@ export abstract class BaseObjectMachine {
 
   #applySplitStep(r: ValueReader, kind: number): void {
     const before = this.#split;
-    this.#split = applySplitEntry(before, kind, r, isPausedAfterRestore(this));
+    this.#split = applySplitEntry(before, kind, r, { index: this.#index, isPaused: isPausedAfterRestore(this) });
     if (this.#split === before) return;
+    if (this.#split.preparedIndex !== before.preparedIndex) this.#endPreparation();
+    if (kind === EntryKind.Prepare) this.#preparation = new SplitPreparation(this.#data.tables, this.prepareSnapshot());
+    // The attempts of effects and their leases continue in a shard that stays open.
+    if (before.phase === SplitPhase.Open && this.#split.phase === SplitPhase.Open) return;
     this.#sealIfDrained();
     if (isRetiredBySplit(this)) this.#dropObjects();
     this.listener?.onShardState();
+  }
+
+  #endPreparation(): void {
+    const view = this.#preparation?.takeView();
+    if (view !== undefined) this.closeView(view);
+    this.#preparation?.stopNoting();
+    this.#preparation = undefined;
+  }
+
+  /** Applies the part of the parent's changes that this child awaits, and ignores any other. */
+  #inherit(r: ValueReader): void {
+    const [splitId, part, isLast] = [r.varint(), r.varint(), r.u8() === 1];
+    if (splitId !== this.#split.splitId || part === 0 || part !== this.#split.awaitedPart) return;
+    const head = readSnapshotHead(new ValueReader(r.blob()));
+    const { tables } = this.#data;
+    applyInheritedItems(r, { ...tables, tasks: this.#tasks, answers: this.#answers, givenUp: this.#givenUp });
+    const own = { index: this.#index, holds: this.#holds, level: Math.max(this.#level, head.level) };
+    const announced = new Map([...head.announced, ...this.#announced]);
+    const split = { ...this.#split, awaitedPart: isLast ? 0 : part + 1 };
+    this.#restore({ ...head, ...own, announced, split }, tables);
+    if (isLast) this.listener?.onShardState();
   }
 
   #sealIfDrained(): void {
@@ -807,7 +845,7 @@ export abstract class BaseObjectMachine {
     return { ...this.smallParts(), objects: objects.view(), rows: rows.view() };
   }
 
-  protected smallParts(): ShardStateWithoutTables {
+  smallParts(): ShardStateWithoutTables {
     return {
       index: this.#index,
       timeMs: this.#answers.timeMs,
@@ -834,9 +872,13 @@ export abstract class BaseObjectMachine {
     try {
       await writeSnapshot(view, sink, signal);
     } finally {
-      view.objects.close();
-      view.rows.close();
+      this.closeView(view);
     }
+  }
+
+  protected closeView({ objects, rows }: SnapshotStateView): void {
+    objects.close();
+    rows.close();
   }
 
   /**
@@ -886,6 +928,7 @@ export abstract class BaseObjectMachine {
   }
 
   protected clear(): void {
+    this.#endPreparation();
     this.#data.observers.notifyAll();
     this.#replayBytes = this[REPLAY_COST_BYTES]();
     this.#memory.objects.release();

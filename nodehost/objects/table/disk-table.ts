@@ -103,6 +103,7 @@ export interface DiskTableBacking {
 
 /** A table in LMDB. In memory, it keeps the recently used keys and the changes that are not durable yet. */
 export class DiskTable<Value> implements Table<Value> {
+  beforeChange: Table<unknown>["beforeChange"];
   readonly #place: DiskTableBacking;
   readonly #kind: ValueCodec<Value>;
   readonly #prefixes = new Map<string, Prefix<Value>>();
@@ -141,6 +142,7 @@ export class DiskTable<Value> implements Table<Value> {
   }
 
   set(prefix: string, key: string, value: Value): boolean {
+    this.beforeChange?.(prefix, key);
     const slot = this.#slot(this.#prefix(prefix), key);
     const isNew = slot.value === undefined;
     this.#change(slot, value);
@@ -165,6 +167,7 @@ export class DiskTable<Value> implements Table<Value> {
   }
 
   delete(prefix: string, key: string): boolean {
+    this.beforeChange?.(prefix, key);
     const found = this.#prefixes.get(prefix);
     const slot = found && this.#slot(found, key);
     if (slot?.value === undefined) return false;

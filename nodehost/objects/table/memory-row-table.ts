@@ -17,6 +17,7 @@ interface Prefix {
 
 /** The in-memory table of a shard's rows. */
 export class MemoryRowTable implements Table<string> {
+  beforeChange: Table<unknown>["beforeChange"];
   readonly #prefixes = new Map<string, Prefix>();
   readonly #kind: ValueCodec<string>;
   readonly #footprints = new Footprints();
@@ -39,6 +40,7 @@ export class MemoryRowTable implements Table<string> {
   }
 
   set(prefix: string, key: string, value: string): boolean {
+    this.beforeChange?.(prefix, key);
     let found = this.#prefixes.get(prefix);
     if (found === undefined) {
       found = { rows: new Map(), order: new SortedKeys(), encodedBytes: 0 };
@@ -53,6 +55,7 @@ export class MemoryRowTable implements Table<string> {
   }
 
   delete(prefix: string, key: string): boolean {
+    this.beforeChange?.(prefix, key);
     const found = this.#prefixes.get(prefix);
     const value = found?.rows.get(key);
     if (found === undefined || value === undefined) return false;

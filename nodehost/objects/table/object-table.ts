@@ -264,6 +264,7 @@ class Slot<Value> extends TableCacheEntry {
 
 /** A table in memory that keeps its values encoded, and decodes them into a `TableCache` while they are in use. */
 export class MemoryObjectTable<Value> implements Table<Value> {
+  beforeChange: Table<unknown>["beforeChange"];
   /**
    * Counts new values, and the first change of each value after its decoding. Such changes are much slower to apply
    * than others, so this count goes into the estimate of what a replay of the log would cost.
@@ -311,6 +312,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   }
 
   set(prefix: string, key: string, value: Value): boolean {
+    this.beforeChange?.(prefix, key);
     const found = this.#prefix(prefix);
     const before = found.items.get(key);
     const size = this.#kind.sizeOf(value);
@@ -367,6 +369,7 @@ export class MemoryObjectTable<Value> implements Table<Value> {
   }
 
   delete(prefix: string, key: string): boolean {
+    this.beforeChange?.(prefix, key);
     const found = this.#prefixes.get(prefix);
     if (found === undefined || !this.#remove(found, key)) return false;
     // Drop the empty prefix, because all replicas must list their prefixes in the same order. A replica restored from a

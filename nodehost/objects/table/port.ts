@@ -34,6 +34,8 @@ export interface TableView extends Iterable<TableEntry<Uint8Array>> {
 
 /** An ordered key-value table, in memory or on disk, in which each key belongs to a named prefix. */
 export interface Table<Value> {
+  /** If set, `set` and `delete` call this first. */
+  beforeChange: ((prefix: string, key: string) => void) | undefined;
   get(prefix: string, key: string): Value | undefined;
   /** Returns true if the key is new. */
   set(prefix: string, key: string, value: Value): boolean;

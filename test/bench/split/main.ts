@@ -1,7 +1,7 @@
 /** `npm run bench -- split`: how long a split pauses its shard, and what automatic shards cost. */
 import { tmpdir } from "node:os";
 import { command, positive, read } from "../../command.js";
-import { commit } from "../programs.js";
+import { commit, homeOf, ROOT } from "../programs.js";
 import { machine } from "../report.js";
 import { compareCounts } from "./counts.js";
 import { measureGrowth } from "./growth.js";
@@ -16,6 +16,7 @@ interface Flags {
   readonly shards: number[];
   readonly rounds: number;
   readonly warmup: number;
+  readonly build?: string;
   readonly dir: string;
 }
 
@@ -38,17 +39,25 @@ const flags = read<Flags>(
     .option("--shards <counts>", "fixed numbers of shards", (text) => list(text).map((n) => positive(n)), [1, 3, 6, 12])
     .option("--rounds <n>", "turns of 500 ms for each number of shards", positive, 40)
     .option("--warmup <seconds>", "load for each number of shards that does not count", positive, 15)
+    .option("--build <build>", "pauses with the servers of a built checkout or the previous release, 0868bf46a")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   mistake,
 );
 const note = (text: string): void => void process.stderr.write(`bench: ${text}\n`);
-console.log(`commit ${commit()}, ${JSON.stringify(machine())}`);
+const home = flags.build === undefined ? ROOT : await homeOf(flags.build);
+console.log(`${flags.build ?? `commit ${commit()}`}, ${JSON.stringify(machine())}`);
 const pauses: Pause[] = [];
 for (const storage of (["memory", "disk"] as const).filter((id) => flags.rows.includes(id))) {
   for (let round = 1; round <= flags.repeat; round++) {
     note(`${storage}, split ${round} of ${flags.repeat}`);
     pauses.push(
-      await measurePause({ storage, bytes: flags.mib * 2 ** 20, objectBytes: flags.objectBytes, under: flags.dir }),
+      await measurePause({
+        storage,
+        bytes: flags.mib * 2 ** 20,
+        objectBytes: flags.objectBytes,
+        under: flags.dir,
+        home,
+      }),
     );
   }
 }

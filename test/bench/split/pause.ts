@@ -14,13 +14,14 @@ import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import { aligned, shown } from "../accounts/report.js";
 import { removeUnlessCrashed } from "../crashes.js";
-import { ROOT } from "../programs.js";
 
 export interface PauseOptions {
   readonly storage: ObjectStorage;
   readonly bytes: number;
   readonly objectBytes: number;
   readonly under: string;
+  /** The folder of the package or built checkout whose servers run. */
+  readonly home: string;
 }
 
 export interface Pause {
@@ -39,7 +40,7 @@ interface Page {
   count(): Promise<number>;
 }
 
-const APPLICATION = `import { defineObject } from "${exportOf(ROOT, "drumline/objects")}";
+const applicationOf = (home: string): string => `import { defineObject } from "${exportOf(home, "drumline/objects")}";
 
 export const Page = defineObject("page", {
   initial: () => ({ text: "", count: 0 }),
@@ -67,12 +68,12 @@ export async function measurePause(options: PauseOptions): Promise<Pause> {
   const cluster = new LocalCluster({
     directory,
     downAfterMs: DEFAULT_DOWN_AFTER_MS,
-    program: join(ROOT, "deploy", "drumline.cjs"),
+    program: join(options.home, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],
   });
   let client: ObjectClient | undefined;
   try {
-    await writeFile(module, APPLICATION);
+    await writeFile(module, applicationOf(options.home));
     await cluster.startBroker();
     await cluster.startMasters(1);
     await cluster.startHosts(3);

@@ -1,5 +1,5 @@
 /** Stands in for the agents of simulated hosts in a split: each makes its replicas of the children from its own parent. */
-import { createSplitChildReplicas } from "../../../nodehost/agent/split-requests.js";
+import { createSplitChildReplicas, runSplitPhaseRequest } from "../../../nodehost/agent/split-requests.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { hostEnvOrDefault } from "../../../nodehost/objects/host-objects.js";
 import { defined } from "../../../shared/assert.js";
@@ -10,8 +10,14 @@ import { CONFIG, type SimObjects } from "./sim-objects.js";
 import { mayRepeat, type Range, type SimRegistry } from "./sim-registry.js";
 
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, ...CONFIG };
-/** The split has ended just now, or the host stops. */
-const PASSING = ["DL_ERR_INVALID_OPERATION", "DL_ERR_CANCELED", "DL_ERR_CLOSED", "DL_ERR_SHARD_NOT_STOPPED"];
+/** The split has ended just now, the host stops, or it has no room for a split. */
+const PASSING = [
+  "DL_ERR_HEAP_FULL",
+  "DL_ERR_INVALID_OPERATION",
+  "DL_ERR_CANCELED",
+  "DL_ERR_CLOSED",
+  "DL_ERR_SHARD_NOT_STOPPED",
+];
 
 export interface Birth {
   readonly parentShardId: number;
@@ -58,6 +64,21 @@ export class SimChildren {
       }
     };
     for (let isGone = false; !isGone && birth.fate === "deleted";) isGone = await this.#onHost(number, remove);
+  }
+
+  /** Does what the host of the parent's leader does at the masters' request to freeze. False if it cannot complete the children. */
+  async freeze({ parentShardId, splitId }: Birth): Promise<boolean> {
+    const number = this.#objects.cluster.leaderNow(parentShardId);
+    let isLost = false;
+    const freeze = async (host: NodeHost): Promise<void> => {
+      const on = { host, apps: new Map(), env: hostEnvOrDefault(host) };
+      await runSplitPhaseRequest(on, parentShardId, { kind: "freeze", replicaId: 0, splitId }).catch((error) => {
+        isLost = isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION";
+        throw error;
+      });
+    };
+    if (number !== -1) await this.#onHost(number, freeze);
+    return !isLost;
   }
 
   #replicasOf({ children }: Birth, number: number): NewChild[] {

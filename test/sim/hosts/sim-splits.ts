@@ -4,7 +4,7 @@
  * later.
  *
  * Invariants: no slot ever has two shards that take commands, and in the end each has one. A retired shard keeps no
- * object, and any other only those of its slots.
+ * object, and any other only those of its slots. A child that lacks changes of its parent takes no command.
  */
 import assert from "node:assert/strict";
 import { defined } from "../../../shared/assert.js";
@@ -118,16 +118,29 @@ export class SimSplits {
     const endMs = world.nowMs + (world.random.int(4) === 0 ? world.random.int(150) : PAUSE_MAX_MS);
     const isLate = (): boolean => world.nowMs >= endMs;
     this.#note(`split ${splitId} of shard ${parent.shardId}`);
+    // One split in four freezes first, as all do below feature level 12.
+    const isPrepared = world.random.int(4) > 0;
     let sealedIndex = 0;
-    for (; sealedIndex === 0 && !isLate(); await objects.pause(10)) {
+    for (; !isPrepared && sealedIndex === 0 && !isLate(); await objects.pause(10)) {
       const late = objects.pause(endMs - world.nowMs).then(() => ({ sealedIndex: 0 }));
       ({ sealedIndex } = await Promise.race([this.#send(parent.shardId, "freeze", { splitId }), late]));
     }
-    const birth = sealedIndex === 0 ? undefined : this.#createChildren(parent, splitId, sealedIndex);
+    const birth = isPrepared || sealedIndex > 0 ? this.#createChildren(parent, splitId, sealedIndex) : undefined;
     const children = birth?.children ?? [];
     const hasQuorum = ({ shardId }: Range): boolean => objects.cluster.leaderNow(shardId) !== -1;
     while (!isLate() && !children.every(hasQuorum)) await objects.pause(10);
-    if (birth === undefined || isLate() || world.random.int(8) === 0) return await this.#abort(parent, splitId, birth);
+    if (isPrepared) await objects.pause(world.random.int(300));
+    const isComplete = ({ shardId }: Range): boolean =>
+      objects.machines([shardId]).some(({ split }) => split.splitId === splitId && split.awaitedPart === 0);
+    let isLost = false;
+    for (; birth !== undefined && !isLost && !isLate() && !children.every(isComplete); await objects.pause(10)) {
+      const freezing = this.#parts.children.freeze(birth);
+      this.#inBackground(freezing);
+      isLost = !(await Promise.race([freezing, objects.pause(endMs - world.nowMs)]));
+    }
+    this.#checkRanges();
+    if (birth === undefined || isLost || isLate() || world.random.int(8) === 0)
+      return await this.#abort(parent, splitId, birth);
     this.#note(`split ${splitId} is published: ${children.map(({ shardId }) => shardId)}`);
     registry.publish(parent, children);
     this.counts.published += 1;
@@ -193,8 +206,10 @@ export class SimSplits {
 
   #checkRanges(): void {
     for (const [shardId, seen] of this.#seen) {
-      for (const { index, isFrozen } of this.#parts.objects.machines([shardId]))
+      for (const { index, isFrozen, split } of this.#parts.objects.machines([shardId])) {
         if (index > seen.index) Object.assign(seen, { index, isOpen: !isFrozen });
+        if (!isFrozen && split.awaitedPart > 0) this.#problems.push(`shard ${shardId} is open, but not complete`);
+      }
     }
     const open = [...this.#seen.values()].flatMap(({ range, isOpen }) => (isOpen ? range : []));
     open.sort((a, b) => a.firstSlot - b.firstSlot);

@@ -3,10 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runSplitPhaseRequest, type SplitRequestContext } from "../../../nodehost/agent/split-requests.js";
-import { createSplitHooks } from "../../../nodehost/objects/splits/split-requests.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import { ELSEWHERE, SplitShards } from "../../kit/split-shards.js";
 
 const Box = defineObject("box", {
@@ -20,12 +18,9 @@ const Box = defineObject("box", {
 });
 
 function freeze(shards: SplitShards): Promise<void> {
-  const { env, world } = shards;
-  const splits = createSplitHooks({ machineOf: () => shards.machine(), slicer: new TimeSlicer(env, 500) }, () =>
-    shards.replica().backlog(),
-  );
+  const { env, world, splits } = shards;
   const objects = { splits, call: (call: ObjectCall) => shards.replica().calls.call(call, {}) };
-  const on = { env, host: { objects } } as unknown as SplitRequestContext;
+  const on = { env, host: { objects, splitOf: () => splits.splitOf(1) } } as unknown as SplitRequestContext;
   return world.until(runSplitPhaseRequest(on, 1, { kind: "freeze", replicaId: 1, splitId: 1 }));
 }
 

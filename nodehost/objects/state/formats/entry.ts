@@ -42,6 +42,8 @@
  *   revive     (44) runs refused tasks again: given-up-effects.ts
  *   forgetKeys (45) removes the oldest idempotency keys: remembered-keys.ts
  *   fingerprints (50) notes what readers of the change feed have got from `migrate`: feed-fingerprints.ts
+ *   prepare    (51) the first step of a split: split.ts
+ *   inherit    (52) completes the child of a split: apply-inheritance.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
 
@@ -95,6 +97,8 @@ export const EntryKind = {
   Revive: 44,
   ForgetKeys: 45,
   Fingerprints: 50,
+  Prepare: 51,
+  Inherit: 52,
 } as const;
 
 /** The kinds of entries that consist of the outcomes of commands (outcome.ts). */

@@ -1,15 +1,17 @@
 /**
  * The state of a shard during a split (docs/internals/splitting.md). Part of its replicated state, from feature level 4
- * on. The parent is first frozen, so that calls wait, and is sealed once its outbox is empty. It is then either
+ * on. The parent is prepared, so that its hosts can make the children, and then frozen, so that calls wait, and is sealed once its outbox is empty. It is then either
  * retired, which hands its objects to the two children, or thawed, which lets it serve calls again.
  *
- * The encodings of the three log entries, and of the state in a snapshot:
+ * The encodings of the four log entries, and of the state in a snapshot:
  *
+ *   prepare   varint split id
  *   freeze    varint split id, varint shard id
  *   thaw      varint split id
  *   retire    varint split id, children
  *   state     varint split id, u8 phase, varint shard id, varint sealed index, announced type versions, children;
- *             varint `sealedLevel`, only if the shard is sealed and that feature level is 5 or higher
+ *             varint `sealedLevel`, only if the shard is sealed and that feature level is 5 or higher, or if more follows;
+ *             varints `preparedIndex` and `awaitedPart`, only if one of them is set
  *   children  varint count, each a varint shard id and a varint first hash slot of the child's keys
  *
  * Invariants:
@@ -68,7 +70,17 @@ export interface SplitState {
    */
   readonly sealedLevel: number;
   readonly children: readonly ChildShard[];
+  /** The index of the split's entry `prepare`, or 0. The shard stays open until the freeze, while its hosts make the children. */
+  readonly preparedIndex: number;
+  /** In a child that was made before the freeze: the next part of the parent's changes. 0 once the child is complete. */
+  readonly awaitedPart: number;
 }
+
+/**
+ * A prepared child begins this many log entries after the entry `prepare`, and its parent must be sealed before that index.
+ * Revisions are log indexes, so those of the child must be higher than all that it inherits. This number must never change.
+ */
+const PREPARATION_ENTRIES_MAX = 2 ** 24;
 
 const Children = list(record({ shardId: varint, firstSlot: varint }));
 /** The fields of a `SplitState` that every snapshot has. */
@@ -89,6 +101,8 @@ export const NEVER_SPLIT: SplitState = {
   announced: new Map(),
   sealedLevel: FEATURE_LEVEL_4,
   children: [],
+  preparedIndex: 0,
+  awaitedPart: 0,
 };
 
 /**
@@ -124,18 +138,25 @@ export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardI
   return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
 }
 
-/** Returns the split state after a freeze, thaw or retire entry. Returns `split` itself if the entry is ignored. */
-export function applySplitEntry(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
+/** Returns the split state after the entry of a step. Returns `split` itself if the entry is ignored. */
+export function applySplitEntry(
+  split: SplitState,
+  kind: number,
+  r: ValueReader,
+  { index, isPaused }: { readonly index: number; readonly isPaused: boolean },
+): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
   const children = kind === EntryKind.Retire ? Children.read(r) : [];
   r.end();
-  if (split.phase === SplitPhase.Retired || splitId < split.splitId) return split;
+  if (split.phase === SplitPhase.Retired || splitId < split.splitId || split.awaitedPart > 0) return split;
   const open = { ...NEVER_SPLIT, splitId };
   if (kind === EntryKind.Thaw) return open;
+  const isNew = splitId > split.splitId && !isPaused;
+  if (kind === EntryKind.Prepare) return isNew ? { ...open, preparedIndex: index } : split;
   if (kind === EntryKind.Freeze) {
-    if (splitId === split.splitId || isPaused) return split;
-    return { ...open, phase: SplitPhase.Draining, shardId };
+    if (!isNew && !isPreparingSplit(split, splitId)) return split;
+    return { ...(isNew ? open : split), phase: SplitPhase.Draining, shardId };
   }
   if (!areValidChildShards(children)) throw new MalformedError("a shard cannot be retired without its two children");
   if (!isSealedForSplit(split, splitId)) return split;
@@ -147,6 +168,16 @@ export function applySplitEntry(split: SplitState, kind: number, r: ValueReader,
  */
 export function isSealedForSplit({ phase, splitId }: SplitState, id: number): boolean {
   return phase === SplitPhase.Sealed && splitId === id;
+}
+
+/** True between the entries `prepare` and `freeze` of the split with this id. */
+export function isPreparingSplit({ phase, splitId, preparedIndex }: SplitState, id: number): boolean {
+  return phase === SplitPhase.Open && splitId === id && preparedIndex > 0;
+}
+
+/** Returns the log index at which the children begin. */
+export function childIndexOf({ preparedIndex, sealedIndex }: SplitState): number {
+  return preparedIndex > 0 ? preparedIndex + PREPARATION_ENTRIES_MAX : sealedIndex;
 }
 
 export function isRetiredBySplit({ split }: { readonly split: SplitState }): boolean {
@@ -174,6 +205,11 @@ export function isInheritedReplicaId(runner: number): boolean {
   return runner >= INHERITED_RUNNER;
 }
 
+/** Builds the log entry whose state the children of a split begin with. */
+export function encodePrepareEntry(splitId: number): Uint8Array {
+  return beginEntry(EntryKind.Prepare).varint(splitId).finish();
+}
+
 /** Builds the log entry that freezes a shard for a split, so that its calls wait. */
 export function encodeFreezeEntry(splitId: number, shardId: ShardId): Uint8Array {
   return beginEntry(EntryKind.Freeze).varint(splitId).varint(shardId).finish();
@@ -191,7 +227,9 @@ export function encodeRetireEntry({ splitId, children }: SplitRetireRequest): Ui
 
 export function writeSplitState(w: ValueWriter, split: SplitState): ValueWriter {
   StoredSplit.write(w, split);
-  return split.sealedLevel > FEATURE_LEVEL_4 ? w.varint(split.sealedLevel) : w;
+  const { sealedLevel, preparedIndex, awaitedPart } = split;
+  if (preparedIndex + awaitedPart > 0) return w.varint(sealedLevel).varint(preparedIndex).varint(awaitedPart);
+  return sealedLevel > FEATURE_LEVEL_4 ? w.varint(sealedLevel) : w;
 }
 
 /** Reads the split state, which must be the last thing in `r`. */
@@ -201,6 +239,7 @@ export function readSplitState(r: ValueReader): SplitState {
   const hasChildren = phase === SplitPhase.Retired ? areValidChildShards(children) : children.length === 0;
   if (splitId === 0 || !hasChildren || phase > SplitPhase.Born)
     throw new MalformedError(`split ${splitId} cannot be in phase ${phase} with ${children.length} children`);
-  const sealedLevel = phase === SplitPhase.Sealed && !r.isAtEnd ? r.varint() : FEATURE_LEVEL_4;
-  return { ...split, sealedLevel };
+  const sealedLevel = r.isAtEnd ? FEATURE_LEVEL_4 : r.varint();
+  const [preparedIndex, awaitedPart] = r.isAtEnd ? [0, 0] : [r.varint(), r.varint()];
+  return { ...split, sealedLevel, preparedIndex, awaitedPart };
 }

@@ -257,15 +257,18 @@ export class StoredAnswers {
     );
   }
 
-  /** Reads one client and its answers from a snapshot with the given format version. */
+  /**
+   * Reads one client and its answers from a snapshot with the given format version. The child of a split may get a client
+   * several times, with further answers.
+   */
   restore(r: ValueReader, version: number): void {
     const name = r.text();
     const caller = version > 1 && r.u8() === 1 ? r.text() : undefined;
     const object = caller === undefined ? "" : r.text();
-    const client: Client = { confirmed: r.varint(), latestMs: r.varint(), answers: [], object, bytes: 0 };
+    const read: Client = { confirmed: r.varint(), latestMs: r.varint(), answers: [], object, bytes: 0 };
     const account = this.#account(caller);
-    account.clients.set(name, client);
-    this.#clients += 1;
+    const client = account.clients.getOrInsert(name, read);
+    if (client === read) this.#clients += 1;
     for (let left = r.varint(); left > 0; left--) {
       const id = { client: name, number: r.varint(), latestMs: r.varint(), confirmed: 0 };
       const binding = { caller, isKeyed: object !== "", fingerprint: caller === undefined ? 0 : r.varint() };

@@ -238,9 +238,12 @@ export class TaskStore {
     if (this.#tasks.has(id) && !this.suspects.has(id)) this.suspects.set(id, processId);
   }
 
-  /** Adds one task of a snapshot. */
+  /** Adds one task of a snapshot. In the child of a split, it may replace an earlier version of the task. */
   restore(r: ValueReader): void {
-    this.#put(readTask(r));
+    const task = readTask(r);
+    const old = this.#tasks.get(task.id);
+    if (old !== undefined) this.#track(old, -1);
+    this.#put(task);
   }
 
   #put(task: Task): void {
