@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { kvApp } from "../../nodehost/apps/index.js";
 import { type App, type KeyFilter, type StateMachine, workerMachine } from "../../nodehost/index.js";
+import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { kvAppend, kvGet, readText } from "../../test/kit/kv-keyspace.js";
@@ -66,6 +67,8 @@ test("a state machine on disk in a worker thread is split, and the retired shard
   const create = workerMachine(WORKERS, { kind: "onDisk", exportName: "createKvDisk", threads: 1 });
   const app: App = { name: "kv", kind: "onDisk", create };
   const { d, client, keyspace, appendAll, readAll, split } = await open(t, 1, () => app);
+  const commands = KEYS.slice(0, 8).map((key) => kvAppend(key, "x"));
+  assert.deepEqual(await checkStateMachine(app, commands, kitDirectories(await tempDir())), []);
   const session = await client.withSession("main-1", TIMEOUT);
   const [operation] = await Promise.all([split(1), appendAll()]);
   assert.equal(operation.state, "done", operation.detail);

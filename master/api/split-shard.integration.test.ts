@@ -174,7 +174,7 @@ test("only a shard of a keyspace can be split", async (t) => {
   const { plan } = await eventually("a dry run", () => masters.splitShard(1, { dryRun: true }));
   assert.match(
     plan.join("\n"),
-    /warning: after the split, a pair is found only by calls that are routed by the pair's own key/,
+    /warning: after the split, data is found only by calls that are routed by the key under which it is stored/,
   );
   await assert.rejects(masters.splitShard(alone), codeIs("DL_ERR_REJECTED", /belongs to no keyspace/));
   await assert.rejects(masters.splitShard(99), codeIs("DL_ERR_SHARD_NOT_FOUND"));

@@ -655,7 +655,10 @@ export class Rsm implements ReplicaStateMachine {
     const slots = seal?.split?.slots;
     if (slots === undefined || disk?.shrunk === true || this.held > index) return;
     const nextStep = () => this.#options.slicer?.nextStep("urgent");
-    await this.#call("retain", () => retainSlots(machine, slots, signal, nextStep), signal);
+    await retainSlots(machine, slots, signal, nextStep).catch((error: unknown) => {
+      if (isOpError(error) && !signal.aborted) this.#options.sink.onMachineError?.("retain", error.cause ?? error);
+      throw error;
+    });
     if (kind === "onDisk") await machine.sync();
   }
 

@@ -35,6 +35,7 @@ function drop(machine: Counts, keeps: KeyFilter): void {
 const CASES: Record<string, readonly [(machine: Counts, keeps: KeyFilter) => unknown, RegExp]> = {
   "is correct": [drop, /^$/],
   "inverts the answer": [(machine, keeps) => drop(machine, (key) => !keeps(key)), /^split: .* must keep every key$/],
+  "does nothing": [() => {}, /^split: retain calls keeps for no key/],
   "only asks": [(machine, keeps) => drop(machine, (key) => keeps(key) || true), /^split: getHash is the same/],
   "spares a key": [
     (machine, keeps) => {

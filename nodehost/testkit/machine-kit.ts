@@ -239,7 +239,11 @@ class Check {
       await replica.close();
       return await open(defined(places.get(replica), "the place of a replica"), this.#commands.length);
     };
-    const problem = await this.#try("split", () => findRetainProblem(reference, { recover, restart }));
+    const problem = await this.#try("split", async () => {
+      const empty = await open(await this.#disk.place(), 0);
+      const emptyHash = await empty.hash().finally(() => empty.close());
+      return await findRetainProblem(reference, { emptyHash, recover, restart });
+    });
     if (problem !== undefined) this.#report("split", problem);
   }
 

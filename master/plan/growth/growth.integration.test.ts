@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HostLoad } from "../../../shared/types/host-report.js";
+import { emptyMembership } from "../../../shared/types/membership.js";
 import type { ClusterInfo, ShardLoad } from "../../../shared/types/replica-report.js";
 import type { SplitReport } from "../../../shared/types/split.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
@@ -141,6 +142,28 @@ test("a split needs a share of the heap that shards take, not of what the proces
 test("a host makes the children of one split at a time, even for different keyspaces", () => {
   const g = new Growing(["main", "other"]);
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
+  assert.deepEqual([g.step(6_000), g.step()], ["finishOperation", "thaw"]);
+});
+
+test("a shard that is not prepared serves for a while after its birth, so that no call waits through two pauses", () => {
+  const g = new Growing();
+  const { state, nowMs } = g.world;
+  const children = [{ shardId: 1, firstSlot: 0, lastSlot: 0, membership: emptyMembership(), places: [] }];
+  const times = { pauseMaxMs: 1, begunAtMs: 0, changedAtMs: g.seen().wallClockMs - 1_000 };
+  state.splits.set(9, { shardId: 9, splitId: 1, keyspace: "main", stage: "done", children, ...times });
+  assert.match(g.step(), /shard 1 first answers the calls of its own split/);
+  g.view = { wallClockMs: nowMs + 1_000 };
+  assert.equal(g.step(), "beginSplit");
+});
+
+test("from feature level 12, objects get their children first, and the pause grows with their writes", () => {
+  const g = new Growing();
+  g.world.raiseFeatureLevel();
+  g.sizeBytes = 2_000 * MB;
+  g.shardLoad = { items: 2_000_000, writesPerSecond: 5_000 };
+  assert.match(g.step(), /accept that with --allow-pause/);
+  g.shardLoad = { items: 2_000_000, writesPerSecond: 100 };
+  assert.deepEqual([g.step(), g.step()], ["beginSplit", "createChildren createChildren createChildren"]);
 });
 
 test("an operator may request a second split on the same hosts, if they have capacity for both", () => {
@@ -189,7 +212,7 @@ test("a shard that cannot empty its outbox is thawed after the abort is recorded
   assert.match(g.lastNote, /timed out after \d+ ms waiting for its messages to reach the other shards/);
   g.split = { splitId: 2, phase: "open" };
   assert.equal(g.step(), "endSplit");
-  assert.match(g.step(), /the last split was aborted, and the next one waits/);
+  assert.match(g.step(), /the last split was aborted \(timed out .*\), and the next one waits/);
   g.view = { wallClockMs: g.world.nowMs + 600_000 };
   assert.equal(g.step(), "beginSplit");
 });

@@ -23,6 +23,8 @@ import {
 
 /** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
 const BACKOFF_RETRIES = 4;
+/** A new shard serves for this long before it is frozen again, so that no call waits through two splits. */
+const CHILD_REST_MS = 2_000;
 /** If a keyspace's first candidates cannot be split now, a pass tries further shards, up to this many in total. */
 const WISHES_MAX = 8;
 
@@ -96,7 +98,11 @@ export function forecastKeyspaceGrowth(
       next === undefined ? [] : ["kind" in next ? `${next.text}` : `shard ${next.shardId} is split: ${next.reason}`];
     return {
       obstacle,
-      lines: [`the masters choose the number of shards of keyspace ${name}`, ...now, ...uncheckedKeyWarnings(keyspace)],
+      lines: [
+        `the masters choose the number of shards of keyspace ${name}`,
+        ...now,
+        ...uncheckedKeyWarnings(ctx, keyspace),
+      ],
       against: "",
     };
   }
@@ -111,7 +117,7 @@ export function forecastKeyspaceGrowth(
   const lines = [
     `keyspace ${name} grows from ${ranges.length} to ${pluralize(wanted, "shard")}, by one split at a time`,
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
-    ...uncheckedKeyWarnings(keyspace),
+    ...uncheckedKeyWarnings(ctx, keyspace),
   ];
   return { obstacle, lines, against: describeLongSplitPause(longest.shardId, longest.pauseMs) ?? "" };
 }
@@ -127,7 +133,10 @@ function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | T
   const waitMs = failures === 0 ? 0 : backoffMs(BACKOFF_RETRIES * retryMs, retryMaxMs, failures - 1);
   if (sinceMs >= 0 && sinceMs < waitMs) {
     const last = failures === 1 ? "the last split was" : `the last ${failures} splits were`;
-    const obstacle = `${last} aborted, and the next one waits for ${secondsText(waitMs)} after that`;
+    const cause = ctx.view.db.history.findLast(
+      ({ kind, shardId }) => kind === "split" && keyspace.ranges.some((range) => range.shardId === shardId),
+    );
+    const obstacle = `${last} aborted${cause ? ` (${cause.note})` : ""}, and the next one waits for ${secondsText(waitMs)} after that`;
     return createGrowthWait(keyspace, first.reason, obstacle);
   }
   let why: string | undefined;
@@ -138,11 +147,19 @@ function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | T
       continue;
     }
     const obstacle =
-      planned.cautions[0] ?? (allowsPause ? undefined : describeLongSplitPause(wish.shardId, planned.expectedPauseMs));
+      planned.cautions[0] ??
+      (allowsPause ? undefined : describeLongSplitPause(wish.shardId, planned.expectedPauseMs)) ??
+      (planned.command.isPrepared ? undefined : whyTooYoung(ctx, wish.shardId));
     if (obstacle === undefined) return planned;
     why ??= obstacle;
   }
   return why === undefined ? undefined : createGrowthWait(keyspace, first.reason, why);
+}
+
+function whyTooYoung({ view: { db, wallClockMs } }: PlanContext, shardId: ShardId): string | undefined {
+  const birth = db.splits.values().find(({ children }) => children.some((child) => child.shardId === shardId));
+  const ageMs = wallClockMs - (birth?.changedAtMs ?? Number.NEGATIVE_INFINITY);
+  return ageMs >= 0 && ageMs < CHILD_REST_MS ? `shard ${shardId} first answers the calls of its own split` : undefined;
 }
 
 function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | TextWait {

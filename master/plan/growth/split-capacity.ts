@@ -62,8 +62,7 @@ export function whyNoCapacityForSplit(
     DISK_RESOURCE.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
   // Two splits must not count on the same free space.
   const freeBytes =
-    reported -
-    (findSplitPreparingOnHost(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK_RESOURCE));
+    reported - (findSplitOnHost(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK_RESOURCE));
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, copiedBytes = 0 } = parent ?? {};
   // For an on-disk shard, `sizeBytes` already includes `workBytes`.
   const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
@@ -88,10 +87,10 @@ export function whyNoCapacityForSplit(
   return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
 }
 
-/** If the host is currently creating the child shards of a split, returns that split. */
-export function findSplitPreparingOnHost({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
+/** Returns the split whose children the host is creating. That of an aborted split goes on until its shard is thawed. */
+export function findSplitOnHost({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
   return listOpenSplits(view.db).find(
-    ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
+    ({ stage, children }) => stage !== "published" && children[0]?.places.some((place) => place.hostId === hostId),
   );
 }
 

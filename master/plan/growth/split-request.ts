@@ -30,7 +30,7 @@ import {
 } from "../costs/split-pause.js";
 import type { PlanContext } from "../pass/plan-context.js";
 import { describeWaitReasons } from "../pass/wait-text.js";
-import { findSplitPreparingOnHost, whyNoCapacityForSplit } from "./split-capacity.js";
+import { findSplitOnHost, whyNoCapacityForSplit } from "./split-capacity.js";
 
 /** A shard that an operator or the planner wants to split. It is not yet checked whether the split may begin. */
 export interface SplitCandidate {
@@ -96,9 +96,9 @@ function refuseMachine({ view }: PlanContext, hostId: HostId, app: string): Spli
  * A split refuses a key that belongs to another shard, which shows that calls were routed by another key than they store.
  * But all keys belong to a keyspace's only shard.
  */
-export function uncheckedKeyWarnings({ spec: { app }, ranges }: KeyspaceRecord): string[] {
-  if (ranges.length > 1 || (app !== "kv" && app !== "kv-disk")) return [];
-  return ["warning: after the split, a pair is found only by calls that are routed by the pair's own key"];
+export function uncheckedKeyWarnings(ctx: PlanContext, { ranges: [only, second] }: KeyspaceRecord): string[] {
+  if (second !== undefined || ctx.current.leaderOf(only?.shardId ?? 0)?.info.split?.machine === undefined) return [];
+  return ["warning: after the split, data is found only by calls that are routed by the key under which it is stored"];
 }
 
 /** Checks whether the shard may be split now. Returns the planned split, or the obstacle that prevents it. */
@@ -131,7 +131,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
       return refuseMachine(ctx, hostId, shard.spec.app);
     const lack = whyNoCapacityForSplit(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return refuse(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
-    const other = findSplitPreparingOnHost(ctx, hostId)?.shardId;
+    const other = findSplitOnHost(ctx, hostId)?.shardId;
     if (other !== undefined) cautions.push(`${hostId} is splitting shard ${other}, so both pauses get longer`);
     const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
     if (resource !== undefined) cautions.push(capacityShortageText(resource, hostId, shardId));
@@ -159,7 +159,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
       `it has ${describeSplitSize(leader.load, storage)}, so its calls wait for ${describeSplitPause(pauseMs)}`,
-      ...uncheckedKeyWarnings(keyspace),
+      ...uncheckedKeyWarnings(ctx, keyspace),
     ],
     cautions,
   };
