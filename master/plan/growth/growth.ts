@@ -157,7 +157,7 @@ function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | T
 }
 
 function whyTooYoung({ view: { db, wallClockMs } }: PlanContext, shardId: ShardId): string | undefined {
-  const birth = db.splits.values().find(({ children }) => children.some((child) => child.shardId === shardId));
+  const birth = [...db.splits.values()].find(({ children }) => children.some((child) => child.shardId === shardId));
   const ageMs = wallClockMs - (birth?.changedAtMs ?? Number.NEGATIVE_INFINITY);
   return ageMs >= 0 && ageMs < CHILD_REST_MS ? `shard ${shardId} first answers the calls of its own split` : undefined;
 }
