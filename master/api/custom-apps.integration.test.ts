@@ -10,7 +10,8 @@ import { Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
-const ABOUT_OBJECTS = /job:disk|timers of objects|alarms and messages|masters split|masters choose|message is lost/;
+const ABOUT_OBJECTS =
+  /job:disk|timers of objects|alarms and messages|masters split(?!.*retain)|masters choose|message is lost/;
 
 const create = (): StateMachine => ({
   update: () => ({ value: 0 }),

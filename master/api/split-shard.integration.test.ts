@@ -50,7 +50,7 @@ for (const [storage, hosts, members] of [
     const { d, masters, addresses, addAll } = await open(t, hosts, { storage, ...members });
     const dry = await eventually("a healthy shard", () => masters.splitShard(1, { dryRun: true }));
     assert.equal(dry.operationId, 0);
-    assert.match(dry.plan.join("\n"), /slots 0-8191 and 8192-16383\n.* calls wait for about 1(\.\d)? s/);
+    assert.match(dry.plan.join("\n"), /slots 0-8191 and 8192-16383\n.* calls wait for about 0\.\d s/);
     const { operationId } = await eventually("a split", () => masters.splitShard(1, { reason: "growth", by: "ops" }));
     const operation = await masters.waitForOperation(operationId, TIMEOUT);
     assert.deepEqual([operation.kind, operation.state], ["split", "done"], operation.detail);

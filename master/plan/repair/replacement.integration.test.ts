@@ -135,16 +135,24 @@ test("a move ends when the host of its new voter stays away from NATS, and the o
   assert.deepEqual([followers(world).length, followers(world).includes(from)], [2, true]);
 });
 
-test("a move keeps its old voter if the shard has no surplus voter after the promotion", () => {
-  const world = ready();
-  const [from = ""] = followers(world);
-  open(world, "move", from);
-  assert.ok(world.runUntil(() => shardOf(world).membership.voters.size === 4, LONG_MS));
-  world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 });
-  settled(world);
-  assert.equal(world.state.history.at(-1)?.note, "the shard no longer has a surplus voter");
-  assert.deepEqual([swaps(world), followers(world).length, followers(world).includes(from)], ["promote", 3, true]);
-});
+for (const [voters, isJoint] of [
+  [3, true],
+  [2, false],
+] as const) {
+  test(`if a shard of ${voters} voters gets one more during a move, only a joint pair still loses its old voter`, () => {
+    const world = ready({ voters });
+    const [from = ""] = followers(world);
+    open(world, "move", from);
+    assert.ok(world.runUntil(() => shardOf(world).membership.voters.size > voters, LONG_MS));
+    assert.equal(shardOf(world).membership.joint !== undefined, isJoint);
+    world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: voters + 1 }), atMs: 0 });
+    settled(world);
+    const { note } = world.state.history.find(({ kind }) => kind === "move") ?? assert.fail();
+    assert.equal(note, isJoint ? "all steps are complete" : "the shard no longer has a surplus voter");
+    assert.equal(swaps(world), isJoint ? "promote remove promote" : "promote");
+    assert.deepEqual([shardOf(world).membership.joint, followers(world).length], [undefined, voters]);
+  });
+}
 
 test("a replacement can be canceled until the lost voter is removed", () => {
   const world = ready();

@@ -41,7 +41,7 @@ async function splitUntil(run: SystemRun, step: string): Promise<number> {
     await world.until(keyspace.requestSplit(false));
   }
   if (step === "aborted") {
-    await world.when("the parent is sealed", () => stepOf(run) === "createChildren");
+    await world.when("the children exist", () => stepOf(run) === "freeze");
     keyspace.cancelSplit();
   }
   await world.when(`the split is at ${step}`, () => stepOf(run) === step);
@@ -92,7 +92,7 @@ for (const [at, [who, victims]] of Object.entries(VICTIMS).entries()) {
 
 test("a split does not wait for a voter that has died, and leaves no child without it", async () => {
   const run = await begun(2);
-  const [follower = -1] = hostsOf(run, await splitUntil(run, "freeze"), "follower");
+  const [follower = -1] = hostsOf(run, await splitUntil(run, "createChildren"), "follower");
   run.kill(follower);
   await untilEnded(run);
   const { state, note, createdAtMs, updatedAtMs } =
