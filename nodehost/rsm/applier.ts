@@ -344,29 +344,31 @@ export class Applier {
    * - With an in-memory state machine, such an entry is a batch of its own. Storing its result, if that is large, can
    *   evict the next entry's session, and the next entry must then be refused.
    * - With an on-disk state machine, results evict no sessions. Entries of different sessions cannot affect each other,
-   *   and may share a batch.
+   *   and may share a batch. So may those of one session while their series ids rise, because none then repeats or confirms
+   *   a later one.
    */
   #takeBatch(deadline: TimeMs): readonly Entry[] {
     const affordable = (deadline - this.#options.now()) / Math.max(this.#entryCostMs, 1e-6);
     const countMax = Math.min(Math.max(Math.floor(affordable), 1), BATCH_ENTRIES_MAX);
     const entries: Entry[] = [];
     let bytes = 0;
-    let clientIds: Set<string> | undefined;
+    let highestSeries: Map<string, number> | undefined;
     while (entries.length < countMax && bytes < BATCH_BYTES_MAX) {
       const entry = this.#queue.peek();
       if (entry === undefined || entry.type !== EntryType.Application) break;
       if (entries.length > 0 && bytes + entry.cmd.length > BATCH_BYTES_MAX) break;
       const { session } = entry;
       if (session !== undefined && entries.length > 0) {
-        if (this.disk === undefined || clientIds?.has(session.clientId) || !this.sessions.wouldApply(session)) break;
+        const isRising = session.seriesId > (highestSeries?.get(session.clientId) ?? 0);
+        if (this.disk === undefined || !isRising || !this.sessions.wouldApply(session)) break;
       }
       bytes += entry.cmd.length;
       entries.push(entry);
       this.#queue.skip();
       if (entry.index === this.#prefetched || (session !== undefined && this.disk === undefined)) break;
       if (session === undefined) continue;
-      clientIds ??= new Set();
-      clientIds.add(session.clientId);
+      highestSeries ??= new Map();
+      highestSeries.set(session.clientId, Math.max(session.seriesId, session.respondedTo));
     }
     return entries;
   }

@@ -31,9 +31,12 @@ async function play(sessions: readonly (EntrySession | undefined)[], blockSize: 
   return { batches, tables, outcome: { applied: machine.applied, results: sink.results, refused: sink.refused } };
 }
 
-test("entries of different sessions share a batch, and a second entry of a session begins the next one", async () => {
+test("proposals share a batch while the series of each session rise", async () => {
   const round = (seriesId: number) => CLIENTS.map((clientId) => ({ clientId, seriesId, respondedTo: seriesId - 1 }));
-  assert.deepEqual((await play([...round(10), undefined, ...round(11)], 100, 100)).batches, [4, 3]);
+  assert.deepEqual((await play([...round(10), undefined, ...round(12), ...round(11)], 100, 100)).batches, [7]);
+  const late = round(11).map((session) => ({ ...session, respondedTo: 0 }));
+  const early = round(12).map((session) => ({ ...session, respondedTo: 0 }));
+  assert.deepEqual((await play([...early, ...late], 100, 100)).batches, [3, 3]);
 });
 
 test("results, refusals and the session table do not depend on the batches", async () => {
