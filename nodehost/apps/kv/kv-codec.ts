@@ -99,13 +99,23 @@ export function encodeKvCommand(command: KvCommand): Uint8Array {
   const { key } = command;
   if (key.length > KV_KEY_BYTES_MAX)
     throw new RangeError(`the key is too long: ${key.length} bytes, at most ${KV_KEY_BYTES_MAX}`);
-  const w = new ByteWriter(64)
-    .u8(COMMAND_OPS.indexOf(command.op) + 1)
-    .u16(key.length)
-    .bytes(key);
-  if (command.op === "compareAndSet") w.u8(command.expected === undefined ? 0 : 1).blob(command.expected ?? NOTHING);
-  if (command.op !== "delete") w.bytes(command.value);
-  return w.finish();
+  const value = command.op === "delete" ? NOTHING : command.value;
+  const expected =
+    command.op === "compareAndSet"
+      ? new ByteWriter()
+          .u8(command.expected === undefined ? 0 : 1)
+          .blob(command.expected ?? NOTHING)
+          .finish()
+      : NOTHING;
+  // One allocation of the exact size, because allocating is most of a client's work for a small write.
+  const bytes = new Uint8Array(3 + key.length + expected.length + value.length);
+  bytes[0] = COMMAND_OPS.indexOf(command.op) + 1;
+  bytes[1] = key.length;
+  bytes[2] = key.length >> 8;
+  bytes.set(key, 3);
+  bytes.set(expected, 3 + key.length);
+  bytes.set(value, bytes.length - value.length);
+  return bytes;
 }
 
 /**
