@@ -10,7 +10,7 @@ const GROWTH = 10;
 const WARMUP_MS = 250;
 const SAMPLES = 3;
 const SAMPLE_MS = 60;
-const WIDTHS = [-21, -9, -18, -30, 12, 12, 7];
+const WIDTHS = [-25, -9, -18, -30, 12, 12, 7];
 
 function cpuMs(): number {
   const { user, system } = process.cpuUsage();
