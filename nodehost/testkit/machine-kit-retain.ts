@@ -7,7 +7,7 @@ import { crc32 } from "../../shared/codec/crc32.js";
 import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { NEVER_ABORTED_SIGNAL, type StateMachineTestDriver } from "../rsm/machine-driver.js";
 
-/** What `findRetainProblem` needs from `checkStateMachine`. */
+/** The replicas and the hash with which `findRetainProblem` compares. */
 export interface RetainCheckOptions {
   /** The hash before the first command. */
   readonly emptyHash: string | undefined;

@@ -4,7 +4,7 @@ import type { ClusterInfo, ShardLoad } from "../../../shared/types/replica-repor
 import { type ObjectStorage, storageOfApp } from "../../../shared/types/storage.js";
 import { isFeatureEnabled, type KeyspaceRecord, keyspaceGrowthOf, type MasterStateView } from "../../db/index.js";
 
-/** What a split copies: objects in memory or on disk, or the whole state of another state machine for each child. */
+/** The kind of data that a split copies. Objects are divided, whereas each child of another state machine gets all of it. */
 export type SplitStorage = ObjectStorage | "machineInMemory" | "machineOnDisk";
 
 /** `replica` is the report of any replica of the shard. */

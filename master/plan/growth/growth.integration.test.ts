@@ -23,6 +23,8 @@ class Growing {
   load: Partial<HostLoad> = {};
   split: SplitReport = { splitId: 0, phase: "open" };
   view: Partial<PlanView> = {};
+  /** If set, the children of shard 1 run, and their replicas report this. */
+  children: Pick<ClusterInfo, "split"> | undefined;
 
   constructor(names = ["main"]) {
     const { world } = this;
@@ -38,7 +40,7 @@ class Growing {
 
   seen(): PlanView {
     const view = this.world.view();
-    const real = view.reports;
+    const [real, { children }] = [view.reports, this];
     const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: this.sizeBytes };
     const row = (info: ClusterInfo): ClusterInfo => ({
       ...info,
@@ -47,8 +49,12 @@ class Growing {
     });
     const own: Partial<ReportView> = {
       leaderOf(shardId, fresh) {
-        const claim = real.leaderOf(shardId, fresh);
+        const claim = real.leaderOf(children ? 1 : shardId, fresh);
         return claim && { ...claim, info: row(claim.info) };
+      },
+      replicaOn(hostId, shardId, replicaId) {
+        if (children === undefined || shardId === 1) return real.replicaOn(hostId, shardId, replicaId);
+        return { ...(real.lastLeaderOf(1)?.info ?? assert.fail()), ...children };
       },
       lastLeaderOf: (shardId) => own.leaderOf?.(shardId, () => true),
       replicasOf: (shardId) => real.replicasOf(shardId).map((one) => ({ ...one, info: one.info && row(one.info) })),
@@ -164,6 +170,10 @@ test("from feature level 12, objects get their children first, and the pause gro
   assert.match(g.step(), /accept that with --allow-pause/);
   g.shardLoad = { items: 2_000_000, writesPerSecond: 100 };
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "createChildren createChildren createChildren"]);
+  g.children = {};
+  assert.doesNotMatch(g.step(), /publishSplit/, "a child that reports no phase may be incomplete");
+  g.children = { split: { splitId: 2, phase: "born" } };
+  assert.equal(g.step(), "publishSplit");
 });
 
 test("an operator may request a second split on the same hosts, if they have capacity for both", () => {

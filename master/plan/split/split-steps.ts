@@ -1,7 +1,7 @@
 /**
  * Continues the split of a parent shard into two children (docs/internals/splitting.md). The parent is frozen, which
- * means that it serves no calls, while the children are created, or only while prepared children are completed. The split is "published" when shard 0 gives the
- * parent's hash slots, and thus its keys, to the children. The children then thaw (begin to serve), and the parent
+ * means that it serves no calls, while the children are created, or only while prepared children are completed.
+ * The split is "published" when shard 0 gives the parent's hash slots, and thus its keys, to the children. The children then thaw (begin to serve), and the parent
  * retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues where its
  * predecessor stopped.
  *
@@ -230,9 +230,10 @@ function missingReplicas(ctx: PlanContext, split: SplitRecord) {
   return replicasWhere(ctx, split, (info) => info === undefined || info.fault !== "" || info.pending);
 }
 
-/** Returns the replicas of prepared children that still lack the parent's last changes. */
+/** Returns the children's replicas with data that have not reported that they have the parent's final state. */
 function incompleteReplicas(ctx: PlanContext, split: SplitRecord) {
-  return replicasWhere(ctx, split, (info) => info?.split?.phase === "incomplete");
+  const unborn = replicasWhere(ctx, split, (info) => info?.split?.phase !== "born");
+  return unborn.filter(({ place }) => !split.children.some((child) => child.membership.witnesses.has(place.replicaId)));
 }
 
 function replicasWhere(

@@ -1,4 +1,4 @@
-/** What a host needs from its replicas of objects to report a split, and to make and complete the children. */
+/** Reports the splits of a host's object shards, and makes and completes their children. */
 import { OpError } from "../../../shared/errors.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -115,7 +115,7 @@ export class Splitter implements ObjectShardSplitter {
   #preparedBy({ preparation, split }: BaseObjectMachine) {
     const children = preparation && this.#children.get(preparation);
     if (preparation !== undefined && children?.length === CHILDREN) return { preparation, children };
-    throw new OpError("DL_ERR_INVALID_OPERATION", `the leader has restarted since split ${split.splitId} began`);
+    throw new OpError("DL_ERR_INVALID_OPERATION", `the leader no longer has the state for split ${split.splitId}`);
   }
 
   #machineOf(shardId: ShardId): BaseObjectMachine | undefined {

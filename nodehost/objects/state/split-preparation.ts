@@ -1,6 +1,6 @@
 /**
- * What a replica keeps while its shard prepares a split: the state at the entry `prepare`, from which the children are made,
- * and the keys that have changed since. It is not replicated. A replica that loses it, through a restart or a restore, can no
+ * While its shard prepares a split, a replica keeps the state at the entry `prepare`, and notes the keys that change afterwards.
+ * Neither is replicated. A replica that loses them, through a restart or a restore, can no
  * longer make or complete children, and the split is aborted if it is asked to.
  */
 import type { SnapshotStateView } from "./snapshot.js";

@@ -1,7 +1,7 @@
 /**
  * The state of a shard during a split (docs/internals/splitting.md). Part of its replicated state, from feature level 4
- * on. The parent is prepared, so that its hosts can make the children, and then frozen, so that calls wait, and is sealed once its outbox is empty. It is then either
- * retired, which hands its objects to the two children, or thawed, which lets it serve calls again.
+ * on. The parent is prepared, so that its hosts can make the children, and then frozen, so that calls wait.
+ * It is sealed once its outbox is empty, and then either retired, which hands its objects to the two children, or thawed, which lets it serve calls again.
  *
  * The encodings of the four log entries, and of the state in a snapshot:
  *
