@@ -434,6 +434,14 @@ export function invalidArgumentWithReason(reason: ErrorReason, detail: string): 
   return new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: { reason } });
 }
 
+/** True for an OpError with one of these codes. @internal */
+export function hasErrorCode<Code extends ErrorCode>(
+  value: unknown,
+  ...codes: Code[]
+): value is OpError & { code: Code } {
+  return isOpError(value) && codes.some((code) => code === value.code);
+}
+
 /** True for an OpError with this reason. @internal */
 export function hasErrorReason(value: unknown, reason: ErrorReason): boolean {
   return isOpError(value) && value.reason === reason;

@@ -8,7 +8,7 @@
  */
 import { existsSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { isOpError, OpError } from "../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../shared/errors.js";
 import type { OpenDeploymentOptions } from "./open-options.js";
 
 const ENTRIES = Symbol.for("drumline.openDeployments");
@@ -62,7 +62,7 @@ export async function openOrReuse<Client>(
     return client;
   } catch (error) {
     forget(entry);
-    if (!isTaken || !isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED") throw error;
+    if (!isTaken || !hasErrorCode(error, "DL_ERR_DIRECTORY_LOCKED")) throw error;
     const holder = `process ${process.pid}, which is this one`;
     throw new OpError(error.code, `${data} is used by ${holder}: close it first, or share it with reuse: true`);
   }

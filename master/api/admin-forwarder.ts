@@ -4,7 +4,7 @@
  */
 import { type Client, Metadata } from "@grpc/grpc-js";
 import { type Access, CALLER_METADATA_KEY, GrpcClient } from "../../shared/access/index.js";
-import { isOpError, OpError } from "../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../shared/errors.js";
 import { callServerStreaming, callUnary, type GrpcHandlerContext, type Method } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import type { MasterMember } from "../members/index.js";
@@ -123,7 +123,7 @@ export function withAuthenticatedAuthor<Request>(
  * follow. The new error keeps the `outcome` of the original error.
  */
 function leaderGone({ replicaId, apiAddress }: MasterMember, error: unknown): unknown {
-  if (!isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") return error;
+  if (!hasErrorCode(error, "DL_ERR_UNREACHABLE")) return error;
   const { outcome } = error;
   return new OpError("DL_ERR_NOT_LEADER", `master ${replicaId} at ${apiAddress} leads, but cannot be reached`, {
     outcome,

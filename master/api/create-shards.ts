@@ -7,7 +7,7 @@
 
 import { INITIAL_SHARD_DEFAULTS, MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.js";
 import type { Env } from "../../shared/env/env.js";
-import { isOpError, OpError } from "../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import { limitsText } from "../../shared/text/limits-text.js";
@@ -146,8 +146,7 @@ export function limitsOfCreation(
 
 /** If a repeated creation was refused because of other settings, returns an error that names them. Else `error`. */
 export function explainOtherSettings(error: unknown, existing: ShardSpec, wanted: ShardSpec): unknown {
-  if (!isOpError(error) || (error.code !== "DL_ERR_SHARD_EXISTS" && error.code !== "DL_ERR_KEYSPACE_EXISTS"))
-    return error;
+  if (!hasErrorCode(error, "DL_ERR_SHARD_EXISTS", "DL_ERR_KEYSPACE_EXISTS")) return error;
   const settingsText = ({ limits, voters, nonVotings, witnesses, placement }: ShardSpec): string[] => [
     limitsText({ maxBytes: limits?.maxBytes ?? 0 }),
     limitsText({ maxCallsPerSecond: limits?.maxCallsPerSecond ?? 0 }),

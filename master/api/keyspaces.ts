@@ -5,7 +5,7 @@
 
 import { MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.js";
 import { firstSlotOfNthEqualRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
-import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
+import { errorText, hasErrorCode, hasErrorReason, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import { limitsText } from "../../shared/text/limits-text.js";
@@ -412,7 +412,7 @@ async function checkExistingRanges(
       keys = await master.backups.someKeys(shardId);
     } catch (error) {
       if (hasErrorReason(error, "wasSplit")) throw invalidArgument(`shard ${shardId} was split, and has no data`);
-      if (isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION") return;
+      if (hasErrorCode(error, "DL_ERR_INVALID_OPERATION")) return;
       const what = `cannot check that the objects of shard ${shardId} lie in its range (${errorText(error)})`;
       throw new OpError("DL_ERR_SHARD_NOT_READY", `${what}: try again when the shard has a leader`);
     }

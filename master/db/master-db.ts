@@ -6,7 +6,7 @@
  * Only the two snapshot methods are asynchronous, because the engine's interface requires it.
  */
 
-import { isOpError, OpError } from "../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type EncodedMasterCommandResult, encodeMasterCommandResult } from "./result.js";
@@ -112,7 +112,7 @@ export class MasterDb {
         decoder.push(chunk);
       }
     } catch (error) {
-      if (isOpError(error) && error.code === "DL_ERR_VERSION") this.#refusal = error;
+      if (hasErrorCode(error, "DL_ERR_VERSION")) this.#refusal = error;
       throw error;
     }
     const state = decoder.finish();

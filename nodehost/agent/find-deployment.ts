@@ -6,7 +6,7 @@
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { sleep } from "../../shared/env/plain-env.js";
-import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { errorText, hasErrorCode, OpError } from "../../shared/errors.js";
 import { type HostId, isSafeUint } from "../../shared/types/ids.js";
 import type { MasterClientHost } from "../api/options/imaster-client.js";
 import type { MasterLink } from "../api/options/options.js";
@@ -43,7 +43,7 @@ export async function fetchDeploymentId(
       try {
         return await client.getDeploymentId(masters.url, { timeoutMs: ASK_MS });
       } catch (error) {
-        const isFinal = isOpError(error) && error.code === "DL_ERR_DEPLOYMENT_MISMATCH";
+        const isFinal = hasErrorCode(error, "DL_ERR_DEPLOYMENT_MISMATCH");
         if (isFinal || env.now() >= endMs) {
           const why = errorText(error);
           logOrEmitWarning(

@@ -3,7 +3,7 @@
  * as a request is done. Without masters, the host continues to serve.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import { errorText, isOpError } from "../../shared/errors.js";
+import { errorText, hasErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
@@ -154,8 +154,8 @@ export class HostAgent {
       this.#areMastersLost = false;
     } catch (error) {
       // The first report may be sent while the bus is still connecting, which needs no warning.
-      const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
-      const isSuperseded = isOpError(error) && error.code === "DL_ERR_CANCELED";
+      const isEarly = this.#sequence === 1 && hasErrorCode(error, "DL_ERR_BUS_LOST");
+      const isSuperseded = hasErrorCode(error, "DL_ERR_CANCELED");
       if (!this.#areMastersLost && !isEarly && !isSuperseded) {
         env.logger.warn({ error: errorText(error) }, "no master answers; still serving, and retrying");
         this.#areMastersLost = true;

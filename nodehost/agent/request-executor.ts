@@ -8,7 +8,7 @@
 
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
-import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
+import { type ErrorCode, errorText, hasErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import type { HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/host-request.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
@@ -309,7 +309,7 @@ export class RequestExecutor {
       const info = this.#options.host.getShardInfo(shardId, { skipStateHash: true });
       return info.replicaId === replicaId ? info : undefined;
     } catch (error) {
-      if (isOpError(error) && error.code === "DL_ERR_SHARD_NOT_FOUND") return undefined;
+      if (hasErrorCode(error, "DL_ERR_SHARD_NOT_FOUND")) return undefined;
       throw error;
     }
   }

@@ -13,7 +13,7 @@ import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import { isOpError } from "../../shared/errors.js";
+import { hasErrorCode } from "../../shared/errors.js";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
 import { InUseMarker } from "./in-use-marker.js";
 import { checkLiveLmdb, type LiveLmdbCheckOptions } from "./live-check.js";
@@ -188,7 +188,7 @@ class Checks {
       this.isDue = false;
       this.#mark.setHealthy(true);
     } catch (error) {
-      if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#mark.setHealthy(false);
+      if (hasErrorCode(error, "DL_ERR_LOGDB_CORRUPT")) this.#mark.setHealthy(false);
       throw error;
     } finally {
       this.#running.delete(cancel);

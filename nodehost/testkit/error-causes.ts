@@ -3,7 +3,7 @@
  * threw. A call's answer carries only a message, because on a host the answer passes through the log and the network.
  */
 import type { ErrorHandler, ErrorSource } from "../../shared/env/error-tracker.js";
-import { isOpError } from "../../shared/errors.js";
+import { hasErrorCode } from "../../shared/errors.js";
 
 type Called = Pick<ErrorSource, "type" | "key" | "name">;
 
@@ -21,7 +21,7 @@ export class ErrorCauses {
    * or a `find`, the latest exception is used. Only an error with the code DL_ERR_COMMAND_FAILED gets a `cause`.
    */
   explain(error: unknown, call?: Called): unknown {
-    if (!isOpError(error) || error.code !== "DL_ERR_COMMAND_FAILED") return error;
+    if (!hasErrorCode(error, "DL_ERR_COMMAND_FAILED")) return error;
     const at = this.#waiting.findIndex(
       ({ type, key, name }) => type === call?.type && key === call?.key && name === call?.name,
     );

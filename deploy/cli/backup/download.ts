@@ -19,7 +19,7 @@ import {
 import { writeExport } from "../../../nodehost/backups.js";
 import type { BackupProgress } from "../../../shared/client/index.js";
 import type { BackupChoice, BackupPart } from "../../../shared/client/masters/backup-calls.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { errorText, hasErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { CliContext } from "../common/call.js";
@@ -82,7 +82,7 @@ async function receive(directory: string, first: BackupPart, next: () => Promise
   }
   await files.remove(exportPath);
   await writeExport(files, exportPath, JSON.parse(first.description), chunks()).catch((error: unknown) => {
-    throw isOpError(error) && error.code === "DL_ERR_STORAGE_FAILED" ? unwritable(directory, error.cause) : error;
+    throw hasErrorCode(error, "DL_ERR_STORAGE_FAILED") ? unwritable(directory, error.cause) : error;
   });
   if (!last.isSaved) await files.remove(exportPath);
   return last;

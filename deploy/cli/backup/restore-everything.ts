@@ -27,7 +27,7 @@ import {
 } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreOperationReason } from "../../../shared/codec/stored-phrases.js";
-import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { errorDetailOf, hasErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
@@ -187,7 +187,7 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
     await admin.confirmRecovery({ deploymentId, lineage, reason: flags.reason });
     return undefined;
   } catch (error) {
-    if (isOpError(error) && error.code === "DL_ERR_REJECTED") return `the masters: ${errorDetailOf(error)}`;
+    if (hasErrorCode(error, "DL_ERR_REJECTED")) return `the masters: ${errorDetailOf(error)}`;
     throw error;
   }
 }
@@ -293,7 +293,7 @@ async function succeedBackedUpDeployment({ call, masters, flags, waiting }: Rest
   try {
     await until(waiting, NO_MASTER, "the masters", () => call.admin.addAncestors(ancestors, { reason: flags.reason }));
   } catch (error) {
-    if (!isOpError(error) || (error.code !== "DL_ERR_VERSION" && error.code !== "DL_ERR_NOT_IMPLEMENTED")) throw error;
+    if (!hasErrorCode(error, "DL_ERR_VERSION", "DL_ERR_NOT_IMPLEMENTED")) throw error;
     call.output.note("below feature level 12, running clients cannot move to this deployment: restart them");
   }
 }

@@ -3,7 +3,7 @@
 import { backupDamagedError, type StoredBackup } from "../../../master/backup/index.js";
 import { isShardOfUnfinishedRestore } from "../../../master/db/index.js";
 import { readSnapshotInventory } from "../../../nodehost/backups.js";
-import { errorDetailOf, isOpError } from "../../../shared/errors.js";
+import { errorDetailOf, hasErrorCode } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD_ID, type ShardId } from "../../../shared/types/ids.js";
 import type { CliContext } from "../common/call.js";
@@ -23,7 +23,7 @@ export async function verifyBackup(call: CliContext, word: string): Promise<void
   const { directory, manifest, incompleteness } = backup;
   const problems = new Set(incompleteness === undefined ? [] : [incompleteness]);
   const note = (error: unknown): undefined => {
-    if (!isOpError(error) || error.code !== "DL_ERR_BACKUP_DAMAGED") throw error;
+    if (!hasErrorCode(error, "DL_ERR_BACKUP_DAMAGED")) throw error;
     problems.add(errorDetailOf(error));
   };
   const masters = backup.exportedShardId === undefined ? await backup.masters().catch(note) : undefined;

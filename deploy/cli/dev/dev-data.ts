@@ -16,7 +16,7 @@ import {
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
-import { isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
+import { hasErrorCode, isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
 import { newDevDeploymentId } from "../../../shared/types/deployment.js";
@@ -88,7 +88,7 @@ async function untilUnused(dataDir: string): Promise<void> {
     try {
       return await (await lockDirectory(dataDir)).release();
     } catch (error) {
-      if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED" || performance.now() > endMs) throw error;
+      if (!hasErrorCode(error, "DL_ERR_DIRECTORY_LOCKED") || performance.now() > endMs) throw error;
     }
   }
 }
@@ -104,7 +104,7 @@ export async function updateMasterAddress(directory: string, port: number): Prom
     await shrinkToSurvivors({ dataDir, shardId: MASTER_SHARD_ID, target: `127.0.0.1:${port}` });
   } catch (error) {
     // These two errors mean that there is nothing to move: the address is unchanged, or the master has never run.
-    if (!isOpError(error) || (error.code !== "DL_ERR_REJECTED" && error.code !== "DL_ERR_SHARD_NOT_FOUND")) throw error;
+    if (!hasErrorCode(error, "DL_ERR_REJECTED", "DL_ERR_SHARD_NOT_FOUND")) throw error;
   }
 }
 

@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../shared/client/index.js";
 import { SCHEMAS, settingsOf } from "../../../shared/config/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
-import { errorText, isOpError } from "../../../shared/errors.js";
+import { errorText, hasErrorCode } from "../../../shared/errors.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
 import { newDevDeploymentId } from "../../../shared/types/deployment.js";
 import type { Output } from "../common/output.js";
@@ -154,7 +154,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
         break;
       } catch (error) {
         // The keyspace is left from an earlier run, and differs because the user has changed or recreated it. Keep it.
-        if (isOpError(error) && error.code === "DL_ERR_KEYSPACE_EXISTS") break;
+        if (hasErrorCode(error, "DL_ERR_KEYSPACE_EXISTS")) break;
         if (stop.aborted || performance.now() > endMs) throw error;
       }
     }

@@ -4,7 +4,7 @@
  * full.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isOpError } from "../../../shared/errors.js";
+import { errorText, hasErrorCode } from "../../../shared/errors.js";
 import type { DiskSpaceState } from "../../../shared/types/disk-state.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { LogDiskUsageReporter, ShrinkableLog } from "../../logdb/types.js";
@@ -116,8 +116,7 @@ export class LogShrinker {
     return snapshotter?.relieve(Number.POSITIVE_INFINITY, { dropsOlder: this.#isOnReserve }).catch((error: unknown) => {
       // Another snapshot is being saved, or nothing was applied yet. The next attempt to shrink the log handles this
       // replica.
-      if (!isOpError(error) || (error.code !== "DL_ERR_SYSTEM_BUSY" && error.code !== "DL_ERR_NO_SNAPSHOT"))
-        throw error;
+      if (!hasErrorCode(error, "DL_ERR_SYSTEM_BUSY", "DL_ERR_NO_SNAPSHOT")) throw error;
     });
   }
 }

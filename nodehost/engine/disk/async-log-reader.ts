@@ -5,7 +5,7 @@
  */
 
 import { LazyMap } from "../../../shared/collections/lazy-map.js";
-import { isOpError } from "../../../shared/errors.js";
+import { hasErrorCode } from "../../../shared/errors.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
@@ -67,7 +67,7 @@ export class AsyncLogReader implements LogReader {
       (error: unknown) => {
         this.#reading.delete(first);
         // The entries were compacted during the read. The core calls again, and then gets "compacted".
-        if (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT") this.#owner.entriesFetched();
+        if (hasErrorCode(error, "DL_ERR_INVALID_ARGUMENT")) this.#owner.entriesFetched();
         else this.#owner.readFailed(error);
       },
     );

@@ -8,7 +8,7 @@
  * must match the record. If a start fails, the state machine is closed again.
  */
 
-import { type ErrorCode, errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { type ErrorCode, errorText, hasErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
@@ -98,7 +98,7 @@ export async function startReplica(
  * that description to the masters, so that they replace the replica.
  */
 export function describePermanentStartFailure(error: unknown): string {
-  if (isOpError(error) && error.code === "DL_ERR_HEAP_FULL") return errorText(error);
+  if (hasErrorCode(error, "DL_ERR_HEAP_FULL")) return errorText(error);
   const damaged = error instanceof MachineFailure || (isOpError(error) && DAMAGE.includes(error.code));
   return damaged ? `damaged: ${errorText(error)}` : "";
 }

@@ -6,7 +6,7 @@
  * begins.
  */
 
-import { isOpError, OpError } from "../../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Entry, EntryBlock } from "../../../shared/raft/block.js";
 import { type Index, isSafeUint } from "../../../shared/types/ids.js";
@@ -116,7 +116,7 @@ async function read(logDb: LogDb, replica: QueriedReplica, range: LogRange): Pro
   try {
     return await logDb.read(replica, firstIndex, lastIndex - 1, maxBytes);
   } catch (error) {
-    if (!isOpError(error) || error.code !== "DL_ERR_INVALID_ARGUMENT") throw error;
+    if (!hasErrorCode(error, "DL_ERR_INVALID_ARGUMENT")) throw error;
     throw new OpError("DL_ERR_SHARD_NOT_READY", "the log was compacted while it was read", { cause: error });
   }
 }

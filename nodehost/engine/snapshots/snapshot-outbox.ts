@@ -3,7 +3,7 @@
  * while the state machine writes it. log-retention.ts keeps the entries that the receiver needs after the snapshot.
  */
 
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { errorText, hasErrorCode, OpError } from "../../../shared/errors.js";
 import { type SnapshotMeta, toWitnessSnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { memberAddressOf } from "../../../shared/types/membership.js";
@@ -125,7 +125,7 @@ export class SnapshotOutbox {
       (error: unknown) => {
         this.pins.delete(to);
         const { damage, onDisk } = this.#replica.rsm;
-        const isFull = isOpError(error) && error.code === "DL_ERR_DISK_FULL";
+        const isFull = hasErrorCode(error, "DL_ERR_DISK_FULL");
         if (isFull || damage !== undefined) this.#backOff(to, backoff);
         this.#failed(to, sending.index, error);
         // `#damaged` reports a damaged snapshot file. Skip the report for an on-disk state machine: it streams its own

@@ -4,7 +4,7 @@
  * removed.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { errorText, hasErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
@@ -147,7 +147,7 @@ export class Snapshotter {
     if (index < this.#nextAt && !this.#isLogLong()) return;
     this.#nextAt = this.#schedule(index);
     this.request({}).catch((error: unknown) => {
-      if (isOpError(error) && (error.code === "DL_ERR_NO_SNAPSHOT" || error.code === "DL_ERR_SYSTEM_BUSY")) return;
+      if (hasErrorCode(error, "DL_ERR_NO_SNAPSHOT", "DL_ERR_SYSTEM_BUSY")) return;
       // Stopping a replica aborts its snapshot, which is no failure.
       if (!this.#signal.aborted) this.#warn(error, "automatic snapshot failed");
     });
@@ -253,7 +253,7 @@ export class Snapshotter {
     try {
       await this.request(options);
     } catch (error) {
-      if (!isOpError(error) || error.code !== "DL_ERR_NO_SNAPSHOT") throw error;
+      if (!hasErrorCode(error, "DL_ERR_NO_SNAPSHOT")) throw error;
     }
     const meta = this.#newest;
     if (meta === undefined) throw new OpError("DL_ERR_NO_SNAPSHOT", `shard ${this.#replica.shardId}`);
@@ -301,7 +301,7 @@ export class Snapshotter {
         await this.request(dropsAll ? { dropsOlder, compactionOverhead: 0 } : { dropsOlder });
       } catch (error) {
         // If nothing was applied since the newest snapshot, the entries that it covers can still go.
-        if (!isOpError(error) || error.code !== "DL_ERR_NO_SNAPSHOT" || this.#newest === undefined) throw error;
+        if (!hasErrorCode(error, "DL_ERR_NO_SNAPSHOT") || this.#newest === undefined) throw error;
       }
     }
     await this.trim(this.removable(index, sparesAbsent));

@@ -8,7 +8,7 @@
  * - After any other failure nothing is written any more.
  */
 import { assert } from "../../../shared/assert.js";
-import { isOpError, OpError } from "../../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../../shared/errors.js";
 import type { HardState } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
@@ -339,7 +339,7 @@ export class WalQueue {
       () => this.#settled(batch, isRegular),
       (error: unknown) => {
         this.#inFlight = false;
-        if (isOpError(error) && error.code === "DL_ERR_DISK_FULL") this.#putBack(batch);
+        if (hasErrorCode(error, "DL_ERR_DISK_FULL")) this.#putBack(batch);
         else this.#fail(batch, error);
         if (isRegular) this.#writeSmall();
         this.#release();

@@ -7,7 +7,7 @@
  * which also visits these objects. An object with a made-up value is stored before it is indexed.
  */
 
-import { errorDetailOf, isOpError } from "../../../shared/errors.js";
+import { errorDetailOf, hasErrorCode } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { successorKey } from "../../../shared/objects/order.js";
 import { objectTooNewReason } from "../admission/gate.js";
@@ -100,7 +100,7 @@ export class IndexBuilder {
         INTERNAL_REQUEST_OPTIONS,
       );
     } catch (error) {
-      if (!isOpError(error) || error.code !== "DL_ERR_COMMAND_FAILED") throw error;
+      if (!hasErrorCode(error, "DL_ERR_COMMAND_FAILED")) throw error;
       this.#unstorable = { keys: new Set([...(this.#unstorable?.keys ?? []), ...keys]), reason: errorDetailOf(error) };
     }
   }

@@ -15,7 +15,7 @@ import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isOpError } from "../../../shared/errors.js";
+import { errorText, hasErrorCode, isOpError } from "../../../shared/errors.js";
 import { NUMBER, OptionTable, STRING, STRINGS } from "../../../shared/input/option-table.js";
 import { isRefusal } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
@@ -242,7 +242,7 @@ class Gateway {
     try {
       return await slots.within(keyspace, hashKeyToSlot(key), this.#timeoutMs);
     } catch (error) {
-      const isUnknown = isOpError(error) && error.code === "DL_ERR_KEYSPACE_NOT_FOUND";
+      const isUnknown = hasErrorCode(error, "DL_ERR_KEYSPACE_NOT_FOUND");
       if (!isUnknown || slots.isComplete || this.#host.options.master === undefined) throw error;
       const what = `${JSON.stringify(keyspace)}, as far as this host knows: no master has answered it since its start`;
       throw new HttpError(503, what, { code: error.code });

@@ -9,7 +9,7 @@
  */
 
 import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
-import { errorDetailOf, errorText, isOpError } from "../../../shared/errors.js";
+import { errorDetailOf, errorText, hasErrorCode } from "../../../shared/errors.js";
 import type { Message } from "../../../shared/objects/message.js";
 import {
   type EncodedFailure,
@@ -149,7 +149,7 @@ function listOf(json: string): readonly unknown[] {
  * would mislead.
  */
 export function drumlineErrorMessageOf(error: unknown): string {
-  return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && errorDetailOf(error)) || errorText(error);
+  return (hasErrorCode(error, "DL_ERR_INVALID_ARGUMENT") && errorDetailOf(error)) || errorText(error);
 }
 
 /** Describes a thrown value, with its codes and causes. Never throws. */

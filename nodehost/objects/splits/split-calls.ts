@@ -8,7 +8,7 @@
  * and to send any operation. Forwarding must not give an object call those privileges.
  */
 
-import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
+import { type ErrorCode, hasErrorCode, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import {
   ANONYMOUS_CALLER,
@@ -97,7 +97,7 @@ export class SplitCalls {
     } catch (error) {
       // The call was canceled because this host is closing, so report a closed shard instead. A client does not retry a
       // canceled call, because it assumes that it canceled the call itself.
-      if (!isOpError(error) || error.code !== "DL_ERR_CANCELED" || signal?.aborted === true) throw error;
+      if (!hasErrorCode(error, "DL_ERR_CANCELED") || signal?.aborted === true) throw error;
       throw new OpError("DL_ERR_SHARD_CLOSED", undefined, { cause: error });
     }
   }

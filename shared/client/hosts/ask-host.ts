@@ -1,7 +1,7 @@
 /** Asks a host which deployment it belongs to, and which replicas it runs. */
 
 import { type Access, openHostChannel } from "../../access/index.js";
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, OpError } from "../../errors.js";
 import { type KnownDeployment, NO_DEPLOYMENT } from "../../types/deployment.js";
 import type { HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
@@ -61,7 +61,7 @@ export async function fetchHostDeployment(
     return { deploymentId, ...ancestry };
   } catch (error) {
     // Other errors can be ignored here, because the next call to this host gets them again.
-    if (isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT")) throw error;
+    if (hasErrorCode(error, "DL_ERR_UNREACHABLE", "DL_ERR_TIMEOUT")) throw error;
     return NO_DEPLOYMENT;
   } finally {
     limit.signal.removeEventListener("abort", close);

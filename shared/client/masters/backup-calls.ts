@@ -1,7 +1,7 @@
 /** Implements `MasterClient.backups`: the calls that start and monitor backups, and that restore from a backup. */
 
 import { sleep } from "../../env/plain-env.js";
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, isOpError, OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
@@ -161,7 +161,7 @@ export class BackupCalls {
     return await this.#link.until<BackupProgress>({ timeoutMs, ...limit, failFast: true }, async () => {
       // A master that is busy with the backup may not answer one poll in time. Ignore that timeout, and poll again.
       const progress = await this.get(id, limit).catch((error: unknown) => {
-        if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
+        if (!hasErrorCode(error, "DL_ERR_TIMEOUT")) throw error;
       });
       if (progress?.running === false) return { done: progress };
       if (progress) await onProgress?.(progress);

@@ -1,5 +1,5 @@
 /** The calls to shards that implement `find` and `follow`, for the client, the HTTP gateway and the test kit. */
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, OpError } from "../../errors.js";
 import { type FindRequest, type FoundPage, mergeFoundPages } from "../../objects/find.js";
 import type { FollowedPage, FollowTransport } from "../../objects/follow.js";
 import { encodeShardOperationCall } from "../../objects/operations.js";
@@ -59,7 +59,7 @@ export function createFollowTransport(
       } catch (error) {
         // A page never moves to the replacing keyspace. A reader that has rows must not resume there by itself either.
         const hasRows = request.after > 0 && request.last === undefined;
-        const isSealed = isOpError(error) && error.code === "DL_ERR_SHARD_SEALED";
+        const isSealed = hasErrorCode(error, "DL_ERR_SHARD_SEALED");
         throw hasRows && isSealed ? keyspaceReplacedError(request.key) : error;
       }
     },

@@ -3,7 +3,7 @@
 import { clientEnvOf } from "../../access/index.js";
 import { hashKeyToSlot } from "../../codec/slots.js";
 import { createPureJsEnv, sleep } from "../../env/plain-env.js";
-import { copyError, isOpError, OpError } from "../../errors.js";
+import { copyError, hasErrorCode, isOpError, OpError } from "../../errors.js";
 import {
   checkObjectKey,
   isObjectDefinition,
@@ -232,7 +232,7 @@ export class KeyspaceClient extends Administration implements FeedClient, Keyspa
         yield key;
       }
     } catch (error) {
-      const isUnknown = !hasBegun && isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
+      const isUnknown = !hasBegun && hasErrorCode(error, "DL_ERR_INVALID_ARGUMENT");
       const shards = isUnknown ? await this.status().catch(() => []) : [];
       if (!shards.some(({ objects }) => Object.hasOwn(objects, type))) throw error;
       yield* this.storedKeys(type);

@@ -7,7 +7,7 @@
  */
 
 import { hashKeyToSlot } from "../../codec/slots.js";
-import { isOpError, type OpError } from "../../errors.js";
+import { hasErrorCode, type OpError } from "../../errors.js";
 import {
   isShardOperationCall,
   type ObjectAnswer,
@@ -182,7 +182,7 @@ export class ObjectShardClient implements KeyLocator {
    * `error` if that does not happen within the timeout, or if the watch has failed for another reason.
    */
   async #awaitReplacement(error: unknown, limit: ClientCallOptions & { readonly signal: AbortSignal }): Promise<void> {
-    if (!this.mayBeReplaced() || !isOpError(error) || error.code !== "DL_ERR_SHARD_SEALED") throw error;
+    if (!this.mayBeReplaced() || !hasErrorCode(error, "DL_ERR_SHARD_SEALED")) throw error;
     await this.#shards.follower.within(limit, async (signal) => {
       if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
     });

@@ -4,7 +4,7 @@
  * object.
  */
 
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { checkOptionsObject, checkWholeNumber, type Row } from "../../objects/collection.js";
@@ -336,7 +336,7 @@ export class RowCollector {
       this.#operate(shardId, "stage", { type, collection, id: "", part: 0, rows: [], ...more }).then(
         () => undefined,
         (error) => {
-          if (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && error.reason === undefined) return error;
+          if (hasErrorCode(error, "DL_ERR_INVALID_ARGUMENT") && error.reason === undefined) return error;
           throw error;
         },
       );

@@ -1,6 +1,6 @@
 /** Export and import of the objects of a keyspace, page by page. */
 
-import { copyError, errorDetailOf, isOpError, OpError } from "../../errors.js";
+import { copyError, errorDetailOf, hasErrorCode, isOpError, OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { emitProcessWarning } from "../../objects/call-warnings.js";
@@ -701,5 +701,5 @@ function pagesOf(entries: readonly Entry[]): number {
 }
 
 function isInvalid(error: unknown): boolean {
-  return isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
+  return hasErrorCode(error, "DL_ERR_INVALID_ARGUMENT");
 }

@@ -1,6 +1,6 @@
 /** The requests with which a client uses sessions on one shard, and the meaning of their errors. */
 import type { ClientEnv } from "../../env/plain-env.js";
-import { isOpError, type OpError } from "../../errors.js";
+import { hasErrorCode, type OpError } from "../../errors.js";
 import { canRetryOnAnotherHost } from "../../retries/retry.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
@@ -41,7 +41,7 @@ export interface SessionProposal {
 
 /** True if the error means that the shard no longer knows what was applied in this session. */
 export function isSessionGone(error: unknown): boolean {
-  return isOpError(error) && (error.code === "DL_ERR_SESSION_NOT_FOUND" || error.code === "DL_ERR_SESSION_STALE");
+  return hasErrorCode(error, "DL_ERR_SESSION_NOT_FOUND", "DL_ERR_SESSION_STALE");
 }
 
 /**

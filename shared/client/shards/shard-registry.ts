@@ -11,7 +11,7 @@ import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess, clientEnvOf, nameDeployment } from "../../access/index.js";
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, isOpError, OpError } from "../../errors.js";
 import { CALL_OPTIONS, narrowing, OptionTable, STRING } from "../../input/option-table.js";
 import { inEmptyContext } from "../../patches/empty-context.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
@@ -151,7 +151,7 @@ export class ShardRegistry {
       await within(this.#env, isOpen, options);
     } catch (error) {
       this.close();
-      throw isOpError(error) && error.code === "DL_ERR_TIMEOUT" ? this.#lastError : error;
+      throw hasErrorCode(error, "DL_ERR_TIMEOUT") ? this.#lastError : error;
     }
     return this;
   }
@@ -219,7 +219,7 @@ export class ShardRegistry {
     try {
       return await within(this.#env, find(), options);
     } catch (error) {
-      if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
+      if (!hasErrorCode(error, "DL_ERR_TIMEOUT")) throw error;
       throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard matches ${JSON.stringify(filter)}`);
     } finally {
       void changes.return?.();

@@ -1,6 +1,6 @@
 /** The session that `ShardClient.withSession` returns: a `PipelinedSession` that makes one proposal at a time. */
 
-import { isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
 import type { SessionState } from "../../types/session.js";
@@ -66,7 +66,7 @@ export class ShardSession {
       try {
         await Promise.all(closing.map((session) => this.#calls.close(session, options, mayRetryInSession)));
       } catch (error) {
-        if (!isOpError(error) || error.code !== "DL_ERR_SESSION_NOT_FOUND") throw error;
+        if (!hasErrorCode(error, "DL_ERR_SESSION_NOT_FOUND")) throw error;
       }
     });
   }

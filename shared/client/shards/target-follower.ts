@@ -6,7 +6,7 @@
  * a split do recognize it, so pipelined-session.ts moves such a write.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
-import { hasErrorReason, isOpError, OpError } from "../../errors.js";
+import { hasErrorCode, hasErrorReason, OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
@@ -43,7 +43,7 @@ type Send<Options, T> = (shardId: ShardId, options: Options | undefined) => Prom
 
 /** True if the error says that the shard will never serve a call again. */
 export function hasShardEnded(error: unknown): error is OpError {
-  return isOpError(error) && (error.code === "DL_ERR_SHARD_SEALED" || error.code === "DL_ERR_SHARD_DELETED");
+  return hasErrorCode(error, "DL_ERR_SHARD_SEALED", "DL_ERR_SHARD_DELETED");
 }
 
 /** Runs one client's calls and watches on the current shards of their targets. */

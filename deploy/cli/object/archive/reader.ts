@@ -6,7 +6,7 @@
 import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { isOpError, OpError, systemErrorCode } from "../../../../shared/errors.js";
+import { hasErrorCode, OpError, systemErrorCode } from "../../../../shared/errors.js";
 import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { byteSizeText } from "../../../../shared/text/size-text.js";
 import type { ProgressPrinter } from "../../common/progress.js";
@@ -47,7 +47,7 @@ export function isMarked(position: CheckpointPosition): position is MarkedPositi
 
 /** True if the error reports a damaged archive. */
 export function isArchiveDamage(error: unknown): error is OpError {
-  return isOpError(error) && error.code === "DL_ERR_ARCHIVE_DAMAGED";
+  return hasErrorCode(error, "DL_ERR_ARCHIVE_DAMAGED");
 }
 
 function damaged(detail: string): OpError {

@@ -17,7 +17,7 @@ import { parseDocument } from "yaml";
 import { readIdentity, shrinkToSurvivors } from "../../../../nodehost/index.js";
 import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../../shared/config/index.js";
 import { createRealEnv } from "../../../../shared/env/real-env.js";
-import { errorText, isOpError, OpError } from "../../../../shared/errors.js";
+import { errorText, hasErrorCode, OpError } from "../../../../shared/errors.js";
 import { createRealFiles } from "../../../../shared/files/real-files.js";
 import { invalidConfig } from "../../../../shared/input/arguments.js";
 import { formatHostPort, parseHostPort, parseMasterList, splitCommaList } from "../../../../shared/input/host-port.js";
@@ -211,7 +211,7 @@ async function found({ data, first }: Setup, deploymentId: number): Promise<void
 
 async function grow({ data, first, beforeMove }: Setup, deploymentId: number): Promise<void> {
   const lock = await lockServeDirectory(data).catch((error: unknown) => {
-    if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED") throw error;
+    if (!hasErrorCode(error, "DL_ERR_DIRECTORY_LOCKED")) throw error;
     error.message += ": stop it first";
     throw error;
   });

@@ -8,7 +8,7 @@
 import { existsSync } from "node:fs";
 import { lockDirectory } from "../../../../nodehost/datadir/host-dir.js";
 import { sleep } from "../../../../shared/env/real-env.js";
-import { isOpError, OpError } from "../../../../shared/errors.js";
+import { hasErrorCode, OpError } from "../../../../shared/errors.js";
 import { invalidConfig } from "../../../../shared/input/arguments.js";
 import { masterAndHostDirectoriesOf, readServeFile, writeServeFile } from "../../../server/directory.js";
 import { readPendingClusterGrowth } from "./growth-file.js";
@@ -63,7 +63,7 @@ export async function waitUntilDirectoriesUnlocked(data: string, limitMs: number
         await (await lockDirectory(directory)).release();
         break;
       } catch (error) {
-        if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED" || performance.now() > endMs) throw error;
+        if (!hasErrorCode(error, "DL_ERR_DIRECTORY_LOCKED") || performance.now() > endMs) throw error;
       }
       await sleep(POLL_MS);
     }

@@ -20,7 +20,7 @@
  */
 
 import { pause } from "../../../env/env.js";
-import { isOpError, OpError } from "../../../errors.js";
+import { hasErrorCode, OpError } from "../../../errors.js";
 import type { FollowPosition } from "../../../objects/cursor.js";
 import {
   type CollectionTail,
@@ -133,7 +133,7 @@ interface Delivery {
 }
 
 function isRefused(error: unknown): boolean {
-  return isOpError(error) && error.code === "DL_ERR_NOT_AUTHORIZED";
+  return hasErrorCode(error, "DL_ERR_NOT_AUTHORIZED");
 }
 
 function namesOf(readers: readonly CollectionSubscriber[]): UsersByLastAuthorizedState {
@@ -204,7 +204,7 @@ class Feed implements FollowPosition {
       // The shared read runs in the name of one reader's user, and the error may concern only that user. So give the
       // readers a retryable error instead. Each reader gets its own error when it asks again.
       // After a replacement they must not subscribe again, because they would resume in the replacing keyspace.
-      if (!isOpError(error) || error.code !== "DL_ERR_OBJECT_REPLACED")
+      if (!hasErrorCode(error, "DL_ERR_OBJECT_REPLACED"))
         failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
     }
     stats.upstreams -= 1;
