@@ -3,6 +3,11 @@
  * JavaScript realm, such as the `vm` context of a test runner, which has its own built-in classes.
  */
 
+/** True for any object, including an array. False for null and for functions. */
+export function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null;
+}
+
 /** True for a Uint8Array or Buffer of any realm. */
 export function isBytes(value: unknown): value is Uint8Array {
   if (value instanceof Uint8Array) return true;

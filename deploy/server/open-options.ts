@@ -16,6 +16,7 @@ import {
   required,
 } from "../../shared/input/config-rules.js";
 import { ANY, BOOLEAN, either, FUNCTION, oneOf, rule } from "../../shared/input/option-table.js";
+import { isObject } from "../../shared/kinds.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { CHANGE_LOG_SIZE_HINT, parseChangeLogSize } from "./change-log.js";
@@ -194,7 +195,7 @@ const RULES: ConfigRules<OpenDeploymentOptions> = {
  * problems.
  */
 export async function parseOpenDeploymentOptions(options: OpenDeploymentOptions): Promise<SingleProcessSettings> {
-  if (typeof options !== "object" || options === null) {
+  if (!isObject(options)) {
     throw invalidConfig('open needs options: open({ objects: [Account], data: "./data" })');
   }
   const show = (value: unknown): string => (value === undefined ? "missing" : shown(value));

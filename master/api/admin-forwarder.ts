@@ -5,6 +5,7 @@
 import { type Client, Metadata } from "@grpc/grpc-js";
 import { type Access, CALLER_METADATA_KEY, GrpcClient } from "../../shared/access/index.js";
 import { hasErrorCode, OpError } from "../../shared/errors.js";
+import { isObject } from "../../shared/kinds.js";
 import { callServerStreaming, callUnary, type GrpcHandlerContext, type Method } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import type { MasterMember } from "../members/index.js";
@@ -114,7 +115,7 @@ export function withAuthenticatedAuthor<Request>(
   { metadata }: Pick<GrpcHandlerContext, "metadata">,
 ): Request {
   const [caller] = metadata.get(CALLER_METADATA_KEY);
-  if (caller === undefined || typeof request !== "object" || request === null || !("by" in request)) return request;
+  if (caller === undefined || !isObject(request) || !("by" in request)) return request;
   return Object.assign(request, { by: decodeURIComponent(String(caller)) });
 }
 

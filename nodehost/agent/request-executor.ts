@@ -10,6 +10,7 @@ import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, hasErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
+import { parseFields } from "../../shared/input/fields.js";
 import type { HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/host-request.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
@@ -320,15 +321,6 @@ function isNewer(a: MasterFencingToken, b: MasterFencingToken): boolean {
 }
 
 function readFence(text: string): MasterFencingToken | undefined {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(text);
-  } catch {
-    return undefined;
-  }
-  if (typeof parsed !== "object" || parsed === null) return undefined;
-  const fields = new Map<string, unknown>(Object.entries(parsed));
-  const lineage = fields.get("lineage");
-  const term = fields.get("term");
+  const { lineage, term } = parseFields(text);
   return isSafeUint(lineage) && isSafeUint(term) ? { lineage, term } : undefined;
 }

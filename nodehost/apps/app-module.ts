@@ -4,6 +4,7 @@
  */
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { closestSpelling } from "../../shared/input/nearest.js";
+import { isObject } from "../../shared/kinds.js";
 import { type App, missingStateMachineMethods } from "../rsm/index.js";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
@@ -17,8 +18,7 @@ const MEANT_AS_CALLBACK = /^(whileLead|on(Lead|HostStart|Start))/i;
  */
 export function appFromModule(namespace: unknown, file: string): App {
   const app = fieldOf(namespace, "app");
-  if (typeof app !== "object" || app === null)
-    throw invalidApp(file, `export "app" is ${kindOf(app)}, expected an object`);
+  if (!isObject(app)) throw invalidApp(file, `export "app" is ${kindOf(app)}, expected an object`);
   const name = fieldOf(app, "name");
   if (typeof name !== "string" || !NAME.test(name)) {
     throw invalidApp(file, `app.name is ${kindOf(name)}, expected 1 to 64 letters, digits, ".", "_" or "-"`);

@@ -7,6 +7,7 @@ import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
+import { fieldsOf } from "../../shared/input/fields.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import type { AddressBook } from "../transport/port.js";
 import { isHostId, replaceFileDurably } from "./host-dir.js";
@@ -41,8 +42,7 @@ export class DurableAddressBook implements AddressBook {
     if (!(await this.#files.exists(file))) return;
     try {
       const parsed: unknown = JSON.parse(Buffer.from(await readWholeFile(this.#files, file)).toString("utf8"));
-      if (typeof parsed !== "object" || parsed === null) return;
-      for (const [hostId, place] of Object.entries(parsed)) this.#take(hostId, place);
+      for (const [hostId, place] of Object.entries(fieldsOf(parsed))) this.#take(hostId, place);
     } catch (error) {
       this.#logger.warn({ file, error: errorText(error) }, "cannot read the address book; rebuilding it");
     }
@@ -74,10 +74,8 @@ export class DurableAddressBook implements AddressBook {
   }
 
   #take(hostId: string, place: unknown): void {
-    if (!isHostId(hostId) || typeof place !== "object" || place === null) return;
-    const fields = new Map<string, unknown>(Object.entries(place));
-    const raftAddress = fields.get("raftAddress");
-    const incarnation = fields.get("incarnation");
+    if (!isHostId(hostId)) return;
+    const { raftAddress, incarnation } = fieldsOf(place);
     if (typeof raftAddress !== "string" || typeof incarnation !== "number") return;
     this.#places.set(hostId, { raftAddress, incarnation });
   }

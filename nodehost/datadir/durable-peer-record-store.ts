@@ -18,6 +18,7 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isErrorCode, OpError } from "../../shared/errors.js";
+import { parseFields } from "../../shared/input/fields.js";
 import { LIMITS } from "../../shared/limits.js";
 import {
   type DataSetId,
@@ -344,23 +345,8 @@ function checkLater(hello: Hello, known: Known): void {
   }
 }
 
-function fieldsOf(value: string): ReadonlyMap<string, unknown> {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(value);
-  } catch {
-    parsed = undefined;
-  }
-  return new Map<string, unknown>(typeof parsed === "object" && parsed !== null ? Object.entries(parsed) : []);
-}
-
 function readKnown(value: string): Known | undefined {
-  const fields = fieldsOf(value);
-  const hostId = fields.get("hostId");
-  const counter = fields.get("counter");
-  const nonce = fields.get("nonce");
-  const sequence = fields.get("sequence");
-  const address = fields.get("raftAddress");
+  const { hostId, counter, nonce, sequence, raftAddress: address } = parseFields(value);
   if (typeof hostId !== "string" || typeof nonce !== "string") return undefined;
   if (!isSafeUint(counter) || !isSafeUint(sequence)) return undefined;
   const raftAddress = typeof address === "string" ? address : "";
@@ -374,9 +360,7 @@ function readOrigin(value: string): Origin | undefined {
 }
 
 function readRefusal(value: string): DirectoryRefusal | undefined {
-  const fields = fieldsOf(value);
-  const code = fields.get("code");
-  const detail = fields.get("detail");
+  const { code, detail } = parseFields(value);
   if (typeof code !== "string" || typeof detail !== "string") return undefined;
   return { code: isErrorCode(code) ? code : "DL_ERR_DATA_STALE", detail };
 }

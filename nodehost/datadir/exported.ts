@@ -8,6 +8,8 @@
 import * as path from "node:path";
 import { errorText, OpError, toDiskOpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
+import { fieldsOf } from "../../shared/input/fields.js";
+import { isObject } from "../../shared/kinds.js";
 import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/types/ids.js";
 import type { MachineKind } from "../logdb/port.js";
 import { replaceFileDurably } from "./host-dir.js";
@@ -110,17 +112,17 @@ export function parseExportDescription(text: string, file: string): ExportDescri
 
 function checked(parsed: unknown, file: string): ExportDescription {
   const bad = (what: string): OpError => new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: ${what}`);
-  if (typeof parsed !== "object" || parsed === null) throw bad("not an object");
-  const fields = new Map<string, unknown>(Object.entries(parsed));
-  const version = fields.get("version");
+  if (!isObject(parsed)) throw bad("not an object");
+  const fields = fieldsOf(parsed);
+  const { version } = fields;
   if (version !== VERSION) throw new OpError("DL_ERR_VERSION", `${file} has version ${String(version)}, expected 1`);
   const count = (name: string, min: number): number => {
-    const value = fields.get(name);
+    const value = fields[name];
     if (isSafeUint(value) && value >= min) return value;
     throw bad(`${name} is ${String(value)}, expected an integer from ${min} on`);
   };
   const text = (name: string): string => {
-    const value = fields.get(name);
+    const value = fields[name];
     if (typeof value === "string") return value;
     throw bad(`${name} is not a string`);
   };
@@ -144,8 +146,7 @@ function checked(parsed: unknown, file: string): ExportDescription {
 
 function isJsonObject(text: string): boolean {
   try {
-    const parsed: unknown = JSON.parse(text);
-    return typeof parsed === "object" && parsed !== null;
+    return isObject(JSON.parse(text));
   } catch {
     return false;
   }

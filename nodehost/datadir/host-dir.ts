@@ -17,7 +17,8 @@ import type { Env } from "../../shared/env/env.js";
 import { isDiskFull, OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { isError } from "../../shared/kinds.js";
+import { fieldsOf } from "../../shared/input/fields.js";
+import { isError, isObject } from "../../shared/kinds.js";
 import { FEATURE_LEVEL_MAX, versionOfLevel } from "../../shared/types/features.js";
 import { type DataSetId, type HostId, type Incarnation, isSafeUint, isUuid } from "../../shared/types/ids.js";
 
@@ -246,24 +247,17 @@ export function isHostId(text: string): boolean {
 
 function checkIdentity(parsed: unknown, file: string): IdentityFile {
   const bad = (what: string): OpError => new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: ${what}`);
-  if (typeof parsed !== "object" || parsed === null) throw bad("not an object");
-  const fields = new Map<string, unknown>(Object.entries(parsed));
-  const version = fields.get("version");
+  if (!isObject(parsed)) throw bad("not an object");
+  const { version, hostId, dataSetId, deploymentId, incarnation, featureLevel, levelInForce } = fieldsOf(parsed);
   if (version !== 1 && version !== 2) {
     throw new OpError("DL_ERR_VERSION", `${file} has version ${String(version)}, expected 1 or 2`);
   }
-  const hostId = fields.get("hostId");
-  const dataSetId = fields.get("dataSetId");
-  const deploymentId = fields.get("deploymentId");
-  const incarnation = fields.get("incarnation");
   if (typeof hostId !== "string" || !isHostId(hostId)) throw bad("hostId is not a UUID");
   if (typeof dataSetId !== "string" || !isHostId(dataSetId)) throw bad("dataSetId is not a UUID");
   if (!isSafeUint(deploymentId) || deploymentId < 1) throw bad("deploymentId is not an integer ≥ 1");
   if (!isSafeUint(incarnation)) throw bad("incarnation is not a count");
   const identity = { hostId, dataSetId, deploymentId, incarnation };
   if (version === 1) return { version, ...identity };
-  const featureLevel = fields.get("featureLevel");
-  const levelInForce = fields.get("levelInForce");
   if (!isSafeUint(featureLevel) || !isSafeUint(levelInForce)) throw bad("featureLevel or levelInForce is not a level");
   if (featureLevel > FEATURE_LEVEL_MAX) {
     const todo = `install version ${versionOfLevel(featureLevel)} or later`;

@@ -7,6 +7,7 @@ import { CallLimits, demandRole, type Guard, refuseOtherDeployments } from "../.
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { isUnixSocketAddress } from "../../shared/input/host-port.js";
+import { isObject } from "../../shared/kinds.js";
 import type { Ancestry } from "../../shared/types/deployment.js";
 import type { NodeHostInfo } from "../../shared/types/host-report.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
@@ -251,7 +252,7 @@ function configOf(json: string): object {
   if (json === "") return {};
   try {
     const config: unknown = JSON.parse(json);
-    if (typeof config === "object" && config !== null) return config;
+    if (isObject(config)) return config;
   } catch {}
   throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${json.slice(0, 100)}, expected a JSON object`);
 }

@@ -3,6 +3,7 @@ import type { Server } from "node:http";
 import { isIP } from "node:net";
 import { OpError } from "../errors.js";
 import { parseHostPort } from "../input/host-port.js";
+import { isObject } from "../kinds.js";
 
 /** An HTTP server that listens. */
 export interface HttpServer {
@@ -25,7 +26,7 @@ export async function bindHttpServer(server: Server, wanted: string): Promise<Ht
     server.listen(port, host.replace(/^\[|\]$/g, ""), resolve);
   });
   const bound = server.address();
-  const address = `${host}:${typeof bound === "object" && bound !== null ? bound.port : port}`;
+  const address = `${host}:${isObject(bound) ? bound.port : port}`;
   const close = (): Promise<void> =>
     new Promise((resolve) => {
       server.close(() => resolve());

@@ -15,6 +15,7 @@ import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
 import { type Env, pause, type TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
+import { isObject } from "../kinds.js";
 import { LIMITS } from "../limits.js";
 import { backoffMs } from "../retries/backoff.js";
 import { type BrokerConnection, BusCore } from "./bus-core.js";
@@ -469,7 +470,7 @@ async function closeHard(connection: NatsConnection): Promise<void> {
 function socketOf(connection: NatsConnection): Socket | undefined {
   let at: unknown = connection;
   for (const key of ["protocol", "transport", "socket"]) {
-    if (typeof at !== "object" || at === null) return undefined;
+    if (!isObject(at)) return undefined;
     at = Reflect.get(at, key);
   }
   return at instanceof Socket ? at : undefined;

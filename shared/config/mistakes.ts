@@ -2,6 +2,8 @@
  * Finds settings that have a valid form, but would not do what their author wants. A process refuses to start with
  * them. A setting that is merely unnecessary causes a warning instead (warnings.ts).
  */
+
+import { isObject } from "../kinds.js";
 import { type ProcessKind, UNUSED_SETTINGS } from "./schema.js";
 import { SECRET_SETTINGS } from "./secrets.js";
 import { findUnexpandedPath, findUnexpandedText } from "./unexpanded.js";
@@ -40,6 +42,6 @@ export function findSettingMistake(
 }
 
 function stringsIn(value: unknown): string[] {
-  if (typeof value === "object" && value !== null) return Object.values(value).flatMap(stringsIn);
+  if (isObject(value)) return Object.values(value).flatMap(stringsIn);
   return typeof value === "string" ? [value] : [];
 }

@@ -9,6 +9,7 @@ import { parseHostPort, parseMasterList, splitCommaList } from "../input/host-po
 import { findSettingTextMistake } from "../input/input-text.js";
 import { HOST_NAME_FORMAT_HINT, ORIGIN_FORMAT_HINT, parseHostName, parseOrigin } from "../input/origins.js";
 import { parseReservation, RESERVATION_FORMAT_HINT } from "../input/reservation.js";
+import { isObject } from "../kinds.js";
 import { exactDurationText, isMonthsOrMinutes, MONTHS_OR_MINUTES_HINT, parseDuration } from "../text/duration.js";
 
 /**
@@ -214,7 +215,7 @@ const SECOND_PAIR = /\s[\w./-]+\s*=/;
 /** The schema of a host's labels: a string such as "zone=a,machine=m1", a list of such pairs, or a map. */
 export const labelsSetting = form((value) => {
   const given = typeof value === "string" ? splitCommaList(value) : value;
-  if (typeof given !== "object" || given === null) return new Refused(LABELS_EXPECTED);
+  if (!isObject(given)) return new Refused(LABELS_EXPECTED);
   const pairs = Array.isArray(given) ? given.map(splitPair) : Object.entries(given);
   const found = new Map<string, string>();
   for (const [key, label] of pairs) {

@@ -1,5 +1,6 @@
 /** The IPC messages between the parent process, which starts the instances, and the process of each instance. */
 import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError } from "../errors.js";
+import { fieldsOf } from "../input/fields.js";
 
 /**
  * The parent's first message to an instance, which is one of several child processes that run the same program. `count`
@@ -56,25 +57,19 @@ function unpackFailure(code: string, message: string, cause: unknown): Error {
 export function parseMessageFromInstance(
   message: unknown,
 ): { readonly facts: unknown } | { readonly isBehind: boolean } | { readonly error: Error } | undefined {
-  const fields = fieldsOf(message);
-  if (fields.get("event") === "ready") return { facts: fields.get("facts") };
-  if (fields.get("event") === "behind") return { isBehind: fields.get("isBehind") === true };
-  if (fields.get("event") !== "failed") return undefined;
-  const failure = fieldsOf(fields.get("failure"));
-  return { error: unpackFailure(String(failure.get("code")), String(failure.get("message")), failure.get("cause")) };
+  const { event, facts, isBehind, failure } = fieldsOf(message);
+  if (event === "ready") return { facts };
+  if (event === "behind") return { isBehind: isBehind === true };
+  if (event !== "failed") return undefined;
+  const { code, message: text, cause } = fieldsOf(failure);
+  return { error: unpackFailure(String(code), String(text), cause) };
 }
 
 /** Parses an IPC message from the parent. Returns undefined for other messages, which belong to the program itself. */
 export function parseMessageToInstance(message: unknown): MessageToInstance | undefined {
-  const fields = fieldsOf(message);
-  const notReady = fields.get("notReady");
+  const { notReady, start } = fieldsOf(message);
   if (Array.isArray(notReady)) return { notReady: notReady.map(Number) };
-  const start = fieldsOf(fields.get("start"));
-  const [instance, count] = [start.get("instance"), start.get("count")];
+  const { instance, count, data } = fieldsOf(start);
   if (typeof instance !== "number" || typeof count !== "number") return undefined;
-  return { start: { instance, count, data: start.get("data") } };
-}
-
-function fieldsOf(value: unknown): ReadonlyMap<string, unknown> {
-  return new Map<string, unknown>(typeof value === "object" && value !== null ? Object.entries(value) : []);
+  return { start: { instance, count, data } };
 }

@@ -5,6 +5,7 @@
 
 import { invalidArgument } from "../input/arguments.js";
 import { ANY, OptionTable } from "../input/option-table.js";
+import { isObject } from "../kinds.js";
 import { LIMITS } from "../limits.js";
 import type { Migration } from "./collection.js";
 import type {
@@ -220,7 +221,7 @@ export function defineObject<
 }
 
 function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<object>): object {
-  if (typeof definition !== "object" || definition === null) {
+  if (!isObject(definition)) {
     throw invalidArgument(
       'defineObject needs a name and a definition, as in defineObject("account", { initial, commands })',
     );

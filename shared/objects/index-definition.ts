@@ -5,6 +5,7 @@
  */
 import { invalidArgument } from "../input/arguments.js";
 import { ANY, OptionTable } from "../input/option-table.js";
+import { isObject } from "../kinds.js";
 import { describeWithoutContent, type IndexInput } from "./order.js";
 
 const PARTS = new OptionTable({ version: ANY, value: ANY }, { selects: true });
@@ -25,7 +26,7 @@ export function parseIndexDefinition(
   given: unknown,
   checkFunction: (what: string, run: unknown) => void,
 ): IndexFunction {
-  if (typeof given !== "object" || given === null) {
+  if (!isObject(given)) {
     checkFunction(what, given);
     return given as IndexFunction;
   }

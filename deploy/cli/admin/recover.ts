@@ -13,6 +13,7 @@ import type { RecoveryPlan } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
+import { fieldsOf } from "../../../shared/input/fields.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
@@ -181,8 +182,4 @@ async function readPlan(path: string, words: readonly string[]): Promise<PlanFil
     throw invalidArgument(`${path}: a shard without shardId and replicaId`);
   });
   return { planHash, shards: choices };
-}
-
-function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null ? { ...value } : {};
 }

@@ -7,6 +7,8 @@
 import type { Socket } from "node:net";
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
+import { fieldsOf } from "../../../shared/input/fields.js";
+import { isObject } from "../../../shared/kinds.js";
 import {
   BrokerParser,
   type NatsCommandSink,
@@ -301,20 +303,17 @@ export class BrokerSession implements NatsCommandSink {
 }
 
 function connectOptions(value: unknown): ConnectOptions {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) throw new ProtocolViolation("Parser Error");
-  const fields = new Map<string, unknown>(Object.entries(value));
-  const text = (name: string): string => {
-    const field = fields.get(name);
-    return typeof field === "string" ? field : "";
-  };
+  if (!isObject(value) || Array.isArray(value)) throw new ProtocolViolation("Parser Error");
+  const { verbose, pedantic, echo, headers, no_responders, user, pass, auth_token } = fieldsOf(value);
+  const text = (field: unknown): string => (typeof field === "string" ? field : "");
   return {
-    verbose: fields.get("verbose") === true,
-    pedantic: fields.get("pedantic") === true,
-    echo: fields.get("echo") !== false,
-    headers: fields.get("headers") === true,
-    noResponders: fields.get("no_responders") === true,
-    user: text("user"),
-    pass: text("pass"),
-    token: text("auth_token"),
+    verbose: verbose === true,
+    pedantic: pedantic === true,
+    echo: echo !== false,
+    headers: headers === true,
+    noResponders: no_responders === true,
+    user: text(user),
+    pass: text(pass),
+    token: text(auth_token),
   };
 }

@@ -14,6 +14,7 @@ import { type AddressInfo, createServer, isIPv6, type Server, type Socket } from
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { isObject } from "../../../shared/kinds.js";
 import type { NatsPublishCommand } from "./broker-parser.js";
 import {
   BrokerSession,
@@ -276,7 +277,7 @@ class Broker implements EmbeddedBroker, BrokerSessionContext {
 }
 
 function portOf(address: string | AddressInfo | null): number {
-  return typeof address === "object" && address !== null ? address.port : 0;
+  return isObject(address) ? address.port : 0;
 }
 
 function listenError(error: NodeJS.ErrnoException, address: string): OpError {

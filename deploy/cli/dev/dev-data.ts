@@ -19,6 +19,7 @@ import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { hasErrorCode, isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
+import { parseFields } from "../../../shared/input/fields.js";
 import { newDevDeploymentId } from "../../../shared/types/deployment.js";
 import { isSafeUint, MASTER_SHARD_ID } from "../../../shared/types/ids.js";
 
@@ -66,21 +67,13 @@ async function deploymentOf(directory: string, app: string): Promise<number> {
     await replaceFileDurably(createRealFiles(), directory, DEV_FILE, Buffer.from(text));
     return deploymentId;
   }
-  const { deploymentId, app: stored } = parsed(readFileSync(path, "utf8"));
+  const { deploymentId, app: stored } = parseFields(readFileSync(path, "utf8"));
   if (!isSafeUint(deploymentId) || typeof stored !== "string") {
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${path} is not readable`);
   }
   if (stored === app) return deploymentId;
   const advice = `add export const app = ${JSON.stringify(stored)} to it, or give another directory`;
   throw new OpError("DL_ERR_APP_INVALID", `${directory} has app "${stored}", but the module is "${app}": ${advice}`);
-}
-
-function parsed(text: string): { readonly deploymentId?: unknown; readonly app?: unknown } {
-  try {
-    return Object(JSON.parse(text));
-  } catch {
-    return {};
-  }
 }
 
 async function untilUnused(dataDir: string): Promise<void> {

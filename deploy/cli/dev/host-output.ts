@@ -2,12 +2,12 @@
  * Shows two kinds of host output in the terminal of `drumline dev`: what the application prints, and the log events
  * that concern the application. Everything else stays in the log files.
  */
+
+import { type Fields, parseFields } from "../../../shared/input/fields.js";
 import { escapeControlChars } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import type { ProcessOutputLine } from "../local/drumline-process.js";
 import { isDrumlineStackFrame } from "../process/stray-errors.js";
-
-type Fields = Readonly<Record<string, unknown>>;
 
 /**
  * Prints one line of a host's output, if it is relevant. With --json everything goes to stderr, so that stdout has only
@@ -15,7 +15,7 @@ type Fields = Readonly<Record<string, unknown>>;
  */
 export function showHostLine(output: Pick<Output, "json" | "line" | "note" | "paint">, line: ProcessOutputLine): void {
   const { name, stream, text } = line;
-  const fields = fieldsOf(text);
+  const fields = text.startsWith("{") ? parseFields(text) : {};
   if (stream === "stdout" && typeof fields["event"] === "string" && isLifeEvent(fields)) return;
   const isLog = stream === "stderr" && ["level", "time", "msg"].every((key) => typeof fields[key] === "string");
   for (const shown of isLog ? linesOfEvent(fields) : [text]) {
@@ -26,14 +26,6 @@ export function showHostLine(output: Pick<Output, "json" | "line" | "note" | "pa
 
 function isLifeEvent({ event, kind }: Fields): boolean {
   return event === "ready" && kind === "nodehost";
-}
-
-function fieldsOf(text: string): Fields {
-  try {
-    return text.startsWith("{") ? JSON.parse(text) : {};
-  } catch {
-    return {};
-  }
 }
 
 /**

@@ -5,6 +5,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, openSync, readFileSync, writeSync } from "node:fs";
+import { parseFields } from "../../../shared/input/fields.js";
 import { readLines } from "../common/read-lines.js";
 import { ClusterFailure } from "./deadline.js";
 
@@ -163,17 +164,10 @@ export class DrumlineProcess {
 
 /** Parses the line `{"event":"ready",…}`. Returns undefined for all other lines. */
 export function parseReadyLine(line: string): ReadyLine | undefined {
-  let value: unknown;
-  try {
-    value = JSON.parse(line);
-  } catch {
-    return undefined;
-  }
-  if (typeof value !== "object" || value === null) return undefined;
-  const fields = new Map<string, unknown>(Object.entries(value));
-  if (fields.get("event") !== "ready") return undefined;
+  const fields = parseFields(line);
+  if (fields["event"] !== "ready") return undefined;
   const text = (key: string): string => {
-    const found = fields.get(key);
+    const found = fields[key];
     return typeof found === "string" ? found : "";
   };
   return {

@@ -7,6 +7,7 @@ import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App, OnDiskStateMachineFactory } from "../../../nodehost/index.js";
 import { isObjectApp, isObjectDefinition, objectApp } from "../../../nodehost/objects.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { isObject } from "../../../shared/kinds.js";
 import { HOLDS_OBJECTS_MARKER } from "../../../shared/objects/port.js";
 import { CREATE_DISK_STATE_MACHINE } from "../../../shared/types/storage.js";
 import { MAIN_APP_PREFIX, MAIN_KEYSPACE_AND_APP } from "../../server/names.js";
@@ -71,7 +72,7 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
  */
 function exportsOf(namespace: object): object {
   const inner = "default" in namespace ? namespace.default : undefined;
-  if (typeof inner !== "object" || inner === null || isObjectDefinition(inner)) return namespace;
+  if (!isObject(inner) || isObjectDefinition(inner)) return namespace;
   const types = new Set(Object.values(namespace).flatMap((value) => (isObjectDefinition(value) ? value.name : [])));
   const members = Object.entries(inner).filter(([, value]) => !(isObjectDefinition(value) && types.has(value.name)));
   return { ...Object.fromEntries(members), ...namespace };

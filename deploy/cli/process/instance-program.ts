@@ -1,6 +1,7 @@
 /** A process that runs one of this machine's several NodeHosts. run-instances.ts starts the process. */
 import "./quiet-grpc.js";
 import { waitForParentConnection } from "../../../shared/instances/index.js";
+import { isObject } from "../../../shared/kinds.js";
 import { EXIT_CODES } from "../common/failure.js";
 import { Output } from "../common/output.js";
 import { openNodeHost, readyLine } from "./open-nodehost.js";
@@ -51,7 +52,7 @@ function inputOf(data: unknown): HostInstanceStartMessage {
 }
 
 function isInput(data: unknown): data is HostInstanceStartMessage {
-  return typeof data === "object" && data !== null && "json" in data && "values" in data;
+  return isObject(data) && "json" in data && "values" in data;
 }
 
 // Exits without a message, because the parent process prints why an instance did not start.

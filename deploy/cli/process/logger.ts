@@ -2,6 +2,7 @@
  * Loggers for long-running processes. Separate from output.ts, so that other commands do not load the logging library.
  */
 import type { Logger } from "../../../shared/env/env.js";
+import { fieldsOf } from "../../../shared/input/fields.js";
 import { escapeControlChars } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { createPinoLogger, type LogLevel } from "./pino-logger.js";
@@ -14,7 +15,7 @@ export function createProcessLogger(output: Output, level: LogLevel): Logger {
 
 /** Formats an event as one line. All values are escaped, because peers and users choose some of them. */
 export function formatLogLine(output: Pick<Output, "paint">, line: string): string {
-  const { level, time, msg, ...fields } = parsed(line);
+  const { level, time, msg, ...fields } = fieldsOf(JSON.parse(line));
   const rest = Object.entries(fields).map(
     ([key, value]) => `${key}=${escapeControlChars(typeof value === "string" ? value : JSON.stringify(value))}`,
   );
@@ -23,16 +24,4 @@ export function formatLogLine(output: Pick<Output, "paint">, line: string): stri
   const text = escapeControlChars(String(msg));
   // The time keeps its date and zone, so that it can be pasted into a flag such as --at.
   return `${String(time)} ${output.paint(colour, word)} ${text}${rest.length === 0 ? "" : ` (${rest.join(", ")})`}\n`;
-}
-
-interface LogLine {
-  readonly level?: unknown;
-  readonly time?: unknown;
-  readonly msg?: unknown;
-  readonly [field: string]: unknown;
-}
-
-function parsed(line: string): LogLine {
-  const value: unknown = JSON.parse(line);
-  return typeof value === "object" && value !== null ? { ...value } : {};
 }

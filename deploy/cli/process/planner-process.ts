@@ -7,6 +7,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { resolve } from "node:path";
 import type { PlannerModuleRunner } from "../../../master/api/index.js";
 import type { PlannerInput } from "../../../shared/client/masters/index.js";
+import { isObject } from "../../../shared/kinds.js";
 
 const HEAP_MIB = 1_024;
 /**
@@ -57,7 +58,7 @@ export class PlannerProcess implements PlannerModuleRunner {
     child.on("error", end);
     child.on("exit", (code, signal) => end(new Error(`its process ended with ${signal ?? `code ${code}`}`)));
     child.on("message", (reply: unknown) => {
-      if (this.#child !== child || typeof reply !== "object" || reply === null) return;
+      if (this.#child !== child || !isObject(reply)) return;
       if ("error" in reply && typeof reply.error === "string") this.#call?.fail(new Error(reply.error));
       else this.#call?.answer("answer" in reply ? reply.answer : undefined);
     });

@@ -21,6 +21,7 @@ import { isUnixSocketAddress, parseHostPort } from "../../../shared/input/host-p
 import { findNatsLoginConflicts } from "../../../shared/input/nats-login.js";
 import { ANY, BOOLEAN, FUNCTION, listOf, NAME, OptionTable, rule, STRING } from "../../../shared/input/option-table.js";
 import { parseReservation, RESERVATION_FORMAT_HINT } from "../../../shared/input/reservation.js";
+import { isObject } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isHostId } from "../../datadir/host-dir.js";
 import type { HostListeners } from "../events/event-hub.js";
@@ -192,10 +193,6 @@ function zeroOr(min: number, max: number, expected: string): ConfigRule {
 
 function objectWith(...methods: readonly string[]): ConfigRule {
   return rule(`an object with ${methods.join(", ")}`, (part) => isObject(part) && hasMethods(part, methods));
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === "object" && value !== null;
 }
 
 function bad(name: string, value: unknown, expected: string): never {

@@ -9,6 +9,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { Files } from "../../../shared/files/port.js";
 import { describeMismatch, formatForMessage, invalidArgument, invalidConfig } from "../../../shared/input/arguments.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";
+import { isObject } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type HostId, isSafeUint, type ReplicaId, type Target } from "../../../shared/types/ids.js";
 import { type DirectoryLock, isHostId } from "../../datadir/host-dir.js";
@@ -209,7 +210,7 @@ export function checkMembers(name: string, members: ReadonlyMap<ReplicaId, Targe
   const given: unknown = members;
   // Do not use `instanceof`: maps from other libraries and from other JavaScript realms, such as a test runner's realm,
   // are not instances of Map.
-  if (typeof given !== "object" || given === null || !("get" in given && "has" in given)) {
+  if (!isObject(given) || !("get" in given && "has" in given)) {
     throw invalidArgument(`${name} is ${formatForMessage(given)}, expected a Map such as new Map([[1, "host:port"]])`);
   }
   for (const id of members.keys()) {

@@ -6,6 +6,7 @@
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { formatForMessage } from "../../../shared/input/arguments.js";
+import { isObject } from "../../../shared/kinds.js";
 import { backoffMs } from "../../../shared/retries/backoff.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
 import type { Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
@@ -95,7 +96,7 @@ export function checkReplicaStartArgs({
 }: Pick<ReplicaStartArgs, "initialMembers" | "config">): void {
   checkMembers("initialMembers", initialMembers);
   const given: unknown = config;
-  if (typeof given === "object" && given !== null) return;
+  if (isObject(given)) return;
   throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${formatForMessage(given)}, expected { shardId, replicaId }`);
 }
 

@@ -1,6 +1,7 @@
 /** Settings of one replica, with their defaults and valid ranges. */
 
 import { OpError } from "../../../shared/errors.js";
+import { isObject } from "../../../shared/kinds.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import type { AutoPromote, ReplicaConfig } from "../../../shared/types/replica-config.js";
 import type { PromotionPolicy } from "../../raft/types.js";
@@ -144,7 +145,7 @@ function checkLease({ leaseRead, clockDriftRatio, checkQuorum }: FullReplicaConf
 
 /** Fills in defaults and checks every field. An invalid field throws DL_ERR_INVALID_CONFIG, which names the field. */
 export function completePromotionPolicy(name: string, policy: AutoPromote): PromotionPolicy {
-  if (typeof policy !== "object" || policy === null) {
+  if (!isObject(policy)) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${String(policy)}, expected an object`);
   }
   const { maxLagEntries = 100, rounds = 3, timeoutMs = 600_000 } = policy;

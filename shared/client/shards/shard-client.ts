@@ -20,6 +20,7 @@ import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputToBytes } from "../../input/input-bytes.js";
 import { CALL_OPTIONS } from "../../input/option-table.js";
 import { checkShardName } from "../../input/shard-name.js";
+import { isObject } from "../../kinds.js";
 import { isShardOperationCall, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import { canRetryOnAnotherHost } from "../../retries/retry.js";
@@ -761,5 +762,5 @@ function attemptOptions(
  * another copy of this package.
  */
 function isRegistry(route: Route | ShardRegistry): route is ShardRegistry {
-  return typeof route === "object" && route !== null && "addressesOf" in route;
+  return isObject(route) && "addressesOf" in route;
 }

@@ -10,6 +10,7 @@
 import { crc32 } from "node:zlib";
 import type { FullRecordChange } from "../../../../shared/client/objects/feed-reader.js";
 import { escapeJsonForDisplay } from "../../../../shared/codec/json-text.js";
+import { isObject } from "../../../../shared/kinds.js";
 import { EXPORT_PAGE_LIMITS } from "../../../../shared/objects/operations.js";
 import { encodeSortableNumber, type RowKey } from "../../../../shared/objects/order.js";
 import type { LineSorter } from "./line-sorter.js";
@@ -282,5 +283,5 @@ function jsonOf(value: unknown): string {
 }
 
 function hasMinusZero(value: unknown): boolean {
-  return typeof value === "object" && value !== null ? Object.values(value).some(hasMinusZero) : Object.is(value, -0);
+  return isObject(value) ? Object.values(value).some(hasMinusZero) : Object.is(value, -0);
 }
