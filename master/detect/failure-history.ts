@@ -3,6 +3,8 @@
  * show how reliable the host has been recently. Its last report cannot show that. All times are on the effective clock
  * (listening-clock.ts), which advances only while this master can receive reports.
  */
+
+import { sumOf } from "../../shared/collections/sum.js";
 import type { DetectorTiming } from "./timing.js";
 
 /** This many crashes within `failureWindowMs` count as a crash loop. */
@@ -131,7 +133,7 @@ export class FailureHistory {
 
   summary(nowMs: number): HostFailureSummary {
     const { crashes, lengths } = this.#since(nowMs - this.#timing.failureWindowMs);
-    return { crashes: crashes.length, absences: lengths.length, missedMs: sumOf(lengths) };
+    return { crashes: crashes.length, absences: lengths.length, missedMs: sumOf(lengths, Number) };
   }
 
   /**
@@ -157,7 +159,7 @@ export class FailureHistory {
     const { crashes, lengths, repeatedMs, reportingMs } = this.#since(fromMs);
     const loopMs = this.lastCrashMs - (crashes[0]?.fromMs ?? nowMs);
     if (crashes.length >= CRASHES_MIN && loopMs >= downMs) return true;
-    return sumOf(lengths) >= downMs && (repeatedMs >= downMs * REPEATED_PART || reportingMs >= downMs);
+    return sumOf(lengths, Number) >= downMs && (repeatedMs >= downMs * REPEATED_PART || reportingMs >= downMs);
   }
 
   #since(fromMs: number) {
@@ -166,16 +168,12 @@ export class FailureHistory {
     return {
       crashes: this.#crashes.filter(({ toMs }) => toMs > fromMs),
       lengths,
-      repeatedMs: sumOf(lengths) - Math.max(0, ...lengths),
-      reportingMs: sumOf(absences.map(({ reportingMs }) => reportingMs)),
+      repeatedMs: sumOf(lengths, Number) - Math.max(0, ...lengths),
+      reportingMs: sumOf(absences, ({ reportingMs }) => reportingMs),
     };
   }
 
   #recent<T extends Crash>(failures: readonly T[], nowMs: number): T[] {
     return failures.filter(({ toMs }) => nowMs - toMs <= this.#timing.failureWindowMs).slice(1 - KEPT_MAX);
   }
-}
-
-function sumOf(values: readonly number[]): number {
-  return values.reduce((sum, value) => sum + value, 0);
 }

@@ -3,6 +3,7 @@
  * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
  */
 
+import { sumOf } from "../../shared/collections/sum.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
 import {
@@ -69,11 +70,6 @@ export function keyspaceSummaryOf({ name, shards, shardsReported, objects, faili
 /** Converts a count of method executions from this report into a rate per second. */
 export function toMethodRunsPerSecond(runs: number, { windowMs }: KeyspaceReport): number {
   return (1_000 * runs) / Math.max(windowMs, 1_000);
-}
-
-/** Adds up the number that `read` returns for each item. */
-export function sumOf<T>(items: readonly T[], read: (item: T) => number): number {
-  return items.reduce((sum, item) => sum + read(item), 0);
 }
 
 /** Describes the capacity limit (budget) that is closest to being exhausted in this report. */

@@ -2,6 +2,7 @@
 
 import { roundedShareOfLimits } from "../../shared/codec/limit-shares.js";
 import { EMPTY_LIST } from "../../shared/collections/lazy-list.js";
+import { sumOf } from "../../shared/collections/sum.js";
 import { OpError } from "../../shared/errors.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { catchUpText } from "../../shared/text/size-text.js";
@@ -418,8 +419,7 @@ export function toShardMessage(view: PlanView, shard: ShardRecord, text: StateTe
 export function reportedShardLoad(view: PlanView, shardId: ShardId): ShardLoad | undefined {
   const current = new CurrentReports(view);
   const led = current.leaderOf(shardId)?.info.load;
-  let readsPerSecond = 0;
-  for (const { info } of current.replicasOf(shardId)) readsPerSecond += info?.load?.readsPerSecond ?? 0;
+  const readsPerSecond = sumOf(current.replicasOf(shardId), ({ info }) => info?.load?.readsPerSecond ?? 0);
   if (readsPerSecond === 0) return led;
   return { writesPerSecond: 0, bytesPerSecond: 0, sizeBytes: 0, ...led, readsPerSecond };
 }

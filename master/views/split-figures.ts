@@ -1,4 +1,6 @@
 /** Totals of the splits of all keyspaces, for metrics. */
+
+import { sumOf } from "../../shared/collections/sum.js";
 import { findSplitThatRetiredShard, type KeyspaceRecord, keyspaceGrowthOf, listOpenSplits } from "../db/index.js";
 import { countOversizedShards, largeShardWarnings, type PlanView } from "../plan/index.js";
 
@@ -13,7 +15,7 @@ export function collectSplitMetrics(view: PlanView | undefined) {
     oldestMs: most(open.map(({ begunAtMs }) => wallClockMs - begunAtMs)),
     failures: most([...db.keyspaces.values()].map(failuresOf)),
     oversized: countOversizedShards(view),
-    large: largeShardWarnings(view).reduce((sum, { count }) => sum + count, 0),
+    large: sumOf(largeShardWarnings(view), ({ count }) => count),
     retired: [...db.splits.values()].filter(
       ({ shardId }) => findSplitThatRetiredShard(db, shardId) && db.shards.get(shardId)?.tombstone === false,
     ).length,

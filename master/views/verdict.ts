@@ -3,6 +3,8 @@
  *
  * Invariant: the level is "ok" only if the masters know the state of every shard, and have no warning.
  */
+
+import { sumOf } from "../../shared/collections/sum.js";
 import { pluralize } from "../../shared/text/count.js";
 import { levelOfState, type StateLevel } from "../../shared/text/state-levels.js";
 import { AWAITS_RESTORE_TEXT } from "../../shared/types/deployment.js";
@@ -84,9 +86,10 @@ function progressOf(facts: VerdictFacts): DeploymentVerdict {
 }
 
 function firstWarningOf(facts: VerdictFacts): string | undefined {
-  const unhealthy = Object.entries(facts.hosts)
-    .filter(([state]) => ["warn", "bad"].includes(levelOfState(state)))
-    .reduce((sum, [, count]) => sum + count, 0);
+  const unhealthy = sumOf(
+    Object.entries(facts.hosts).filter(([state]) => ["warn", "bad"].includes(levelOfState(state))),
+    ([, count]) => count,
+  );
   const unreachable = facts.masters.filter(({ reachable }) => !reachable).length;
   const { full = 0 } = facts.shardRestrictions;
   const warnings: readonly (readonly [boolean | undefined, string])[] = [

@@ -3,6 +3,7 @@
  * and loads no package. Requesting the same name again returns the same metric.
  */
 import { AssertionError } from "../assert.js";
+import { sumOf } from "../collections/sum.js";
 import type { Counter, Gauge, Histogram, MetricFamily, MetricLabels, Metrics } from "./env.js";
 
 /**
@@ -75,7 +76,7 @@ export class TextMetrics implements Metrics {
   /** Returns the count and sum of a histogram's observed values. Both are 0 if no histogram has this name. */
   totals(name: string): { readonly count: number; readonly sum: number } {
     const { counts = [], sum = 0 } = this.#buckets.get(name) ?? {};
-    return { count: counts.reduce((all, count) => all + count, 0), sum };
+    return { count: sumOf(counts, Number), sum };
   }
 
   /** The text format of Prometheus, sorted by name. Metrics in milliseconds are rendered in seconds. */

@@ -2,6 +2,8 @@
  * Records, for each shard of a host, the time spent in application code and the number of rejected calls, and
  * determines from them whether the host is overloaded.
  */
+
+import { sumOf } from "../collections/sum.js";
 import type { HostOverload } from "../types/host-report.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 
@@ -95,8 +97,7 @@ export class OverloadMeter {
       (second) => second !== current && (second.rejected.total > 0 || second.busyMs.total >= BUSY_MS),
     );
     if (seconds.length < OVERLOADED_SECONDS) return undefined;
-    const mean = (of: (second: Second) => number): number =>
-      seconds.reduce((sum, second) => sum + of(second), 0) / seconds.length;
+    const mean = (of: (second: Second) => number): number => sumOf(seconds, of) / seconds.length;
     return {
       rejectedPerSecond: Math.ceil(mean(({ rejected }) => rejected.total)),
       busyPercent: Math.min(100, Math.round(mean(({ busyMs }) => busyMs.total) / 10)),

@@ -32,6 +32,7 @@ const PURE = [
   "shared/collections/observers.ts",
   "shared/pick.ts",
   "shared/collections/sorted-keys.ts",
+  "shared/collections/sum.ts",
   "shared/raft/",
   "shared/errors.ts",
   "shared/kinds.ts",

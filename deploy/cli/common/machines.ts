@@ -1,6 +1,7 @@
 /** Machines as operators see them. Hosts with the same `machine` label run on one machine, and fail together. */
 
 import type { MasterClient } from "../../../shared/client/index.js";
+import { sumOf } from "../../../shared/collections/sum.js";
 import { OpError } from "../../../shared/errors.js";
 import { type HostLocation, machineOf } from "../../../shared/input/host-port.js";
 import { decimalDurationText } from "../../../shared/text/duration.js";
@@ -40,7 +41,7 @@ export const MACHINE_COLUMNS = ["MACHINE", "HOSTS", "STATE", "REPLICAS", "LEADER
 /** One row for each machine. */
 export function buildMachineTableRows(hosts: readonly MachineTableHost[]): TableCell[][] {
   return [...groupHostsByMachine(hosts)].map(([machine, own]) => {
-    const sum = (of: (host: MachineTableHost) => number): number => own.reduce((total, host) => total + of(host), 0);
+    const sum = (of: (host: MachineTableHost) => number): number => sumOf(own, of);
     const heard = `${decimalDurationText(Math.max(...own.map((host) => host.silentMs)))} ago`;
     const why = [...new Set(own.flatMap((host) => (host.why === "" ? [] : host.why)))].join("; ");
     const [replicas, leaders] = [sum((host) => host.replicas), sum((host) => host.leaders)];

@@ -3,6 +3,7 @@
  * get the host addresses from the masters and call the hosts directly.
  */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
+import { sumOf } from "../../../shared/collections/sum.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { roundedDurationText } from "../../../shared/text/duration.js";
 import { byteSizeText } from "../../../shared/text/size-text.js";
@@ -39,7 +40,7 @@ export async function showObjects(call: CliContext, keyspace: string): Promise<v
   output.table(
     ["SHARD", "OBJECTS", "ALARMS", "MESSAGES", "FAILING", "VERSIONS"],
     shards.map((shard) => {
-      const objects = Object.values(shard.objects).reduce((sum, count) => sum + count, 0);
+      const objects = sumOf(Object.values(shard.objects), Number);
       return [shard.shardId, objects, shard.alarms, shard.messages, shard.failingCount, versionsText(shard)];
     }),
   );
@@ -92,21 +93,20 @@ function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): s
 
 /** Returns status lines about collection rows, timers, effects and the indexes of each type, summed over all shards. */
 export function formatObjectDataStatus(shards: readonly ObjectShardStatus[]): string[] {
-  const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
-  const rows = sum(shards.map((shard) => shard.rows ?? 0));
+  const rows = sumOf(shards, (shard) => shard.rows ?? 0);
   const lines = rows > 0 ? [`collections have ${pluralize(rows, "row")}`] : [];
-  const timers = sum(shards.map((shard) => shard.timers ?? 0));
-  const effects = sum(shards.map((shard) => shard.effects ?? 0));
+  const timers = sumOf(shards, (shard) => shard.timers ?? 0);
+  const effects = sumOf(shards, (shard) => shard.effects ?? 0);
   if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
-  const held = sum(shards.map((shard) => shard.heldObjects ?? 0));
+  const held = sumOf(shards, (shard) => shard.heldObjects ?? 0);
   if (held > 0) {
     lines.push(
       `an import holds back the timers, alarms and expiries of ${pluralize(held, "object")}: if it was interrupted, run it again`,
     );
   }
-  const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
+  const givenUp = sumOf(shards, (shard) => shard.givenUpCount ?? 0);
   if (givenUp > 0) lines.push(`tasks given up: ${givenUp}`);
-  const overflow = sum(shards.map((shard) => shard.givenUpOverflow ?? 0));
+  const overflow = sumOf(shards, (shard) => shard.givenUpOverflow ?? 0);
   if (overflow > 0) lines.push(`given-up tasks that were discarded because their list was full: ${overflow}`);
   for (const { shardId, keyPeriodMs } of shards) {
     if (keyPeriodMs === undefined) continue;
@@ -114,7 +114,7 @@ export function formatObjectDataStatus(shards: readonly ObjectShardStatus[]): st
     lines.push(`shard ${shardId} remembers idempotency keys for only ${period}, because their memory is used up`);
   }
   for (const type of new Set(shards.flatMap(({ newer = {} }) => Object.keys(newer)))) {
-    const count = sum(shards.map(({ newer = {} }) => (Object.hasOwn(newer, type) ? (newer[type] ?? 0) : 0)));
+    const count = sumOf(shards, ({ newer = {} }) => (Object.hasOwn(newer, type) ? (newer[type] ?? 0) : 0));
     lines.push(`objects of ${type} that a newer version has changed, and the hosts refuse: ${count}`);
   }
   for (const type of new Set(shards.flatMap(({ indexes = [] }) => indexes.map((index) => index.type)))) {
@@ -124,7 +124,7 @@ export function formatObjectDataStatus(shards: readonly ObjectShardStatus[]): st
       return { ...index, count, filled: index?.isReady === true ? count : Math.min(index?.filled ?? 0, count) };
     });
     const names = [...new Set(parts.flatMap((part) => part.names ?? []))].join(", ");
-    const progress = `${sum(parts.map(({ filled }) => filled))} of ${sum(parts.map(({ count }) => count))} objects`;
+    const progress = `${sumOf(parts, ({ filled }) => filled)} of ${sumOf(parts, ({ count }) => count)} objects`;
     const isReady = parts.every((part) => part.isReady ?? part.count === 0);
     const each = parts.flatMap((part) => part.each ?? []);
     const filling = [...new Set(each.flatMap((index) => (index.isReady ? [] : index.name)))].join(", ");
@@ -133,7 +133,7 @@ export function formatObjectDataStatus(shards: readonly ObjectShardStatus[]): st
     const failing = [...together, ...each].filter(({ failed = 0 }) => failed > 0);
     for (const name of new Set(failing.map((index) => index.name))) {
       const own = failing.filter((index) => index.name === name);
-      const failed = sum(own.map((index) => index.failed ?? 0));
+      const failed = sumOf(own, (index) => index.failed ?? 0);
       lines.push(
         `  ${name} has left out ${pluralize(failed, "object")} whose values could not be calculated, first ${own[0]?.error}`,
       );

@@ -2,6 +2,8 @@
  * Checks the writes of the demo: compares the recorded outcomes of the writes (the ledgers) with the values that were
  * read through every replica.
  */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import { keyForDemoValue, type ShardLedger } from "./demo-load.js";
 
 /**
@@ -64,7 +66,7 @@ export function checkShardWrites(ledger: ShardLedger, reads: readonly ShardValue
 }
 
 export function sumWriteCheckResults(checks: readonly WriteCheckResult[]): WriteCheckResult {
-  const sum = (key: "lost" | "double" | "unknownApplied"): number => checks.reduce((n, check) => n + check[key], 0);
+  const sum = (key: "lost" | "double" | "unknownApplied"): number => sumOf(checks, (check) => check[key]);
   return {
     lost: sum("lost"),
     double: sum("double"),

@@ -3,6 +3,7 @@
  * stderr, because stdout is for the report.
  */
 import { stripVTControlCharacters } from "node:util";
+import { sumOf } from "../../../shared/collections/sum.js";
 import {
   createStylePainter,
   type DemoStatus,
@@ -135,7 +136,7 @@ export class DemoView {
 
 /** Number of terminal rows that these lines take, including line breaks by the terminal. */
 function rowsOf(lines: readonly string[], columns: number): number {
-  return lines.reduce((n, line) => n + Math.max(1, Math.ceil(stripVTControlCharacters(line).length / columns)), 0);
+  return sumOf(lines, (line) => Math.max(1, Math.ceil(stripVTControlCharacters(line).length / columns)));
 }
 
 function reportLines(r: DemoReport): string[] {

@@ -3,6 +3,7 @@
 import { requireKeyspaceInBackup } from "../../../master/backup/index.js";
 import { readSnapshotInventory, readSnapshotObjects, type SnapshotInventory } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
+import { sumOf } from "../../../shared/collections/sum.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
@@ -39,12 +40,12 @@ export async function readBackupObjects(call: CliContext, selection: Selection):
       `--type is "${type}", but the backup has ${types.length === 0 ? "no objects" : types.join(" and ")}`,
     );
   }
-  const messages = [...works.values()].reduce((sum, work) => sum + work.messages, 0);
+  const messages = sumOf(works.values(), (work) => work.messages);
   if (messages > 0 && !force) {
     const what = `${pluralize(messages, "message of the backup has", "messages of the backup have")} not run yet, and the export would lack them`;
     throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
-  const effects = [...works.values()].reduce((sum, work) => sum + work.effects, 0);
+  const effects = sumOf(works.values(), (work) => work.effects);
   if (effects > 0 && !force) {
     const what = `${pluralize(effects, "effect of the backup has", "effects of the backup have")} not finished, and the export would lack them`;
     throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);

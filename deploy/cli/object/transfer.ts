@@ -7,6 +7,7 @@ import { basename, dirname, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
 import { checkNoPendingWork } from "../../../shared/client/objects/transfer.js";
+import { sumOf } from "../../../shared/collections/sum.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
 import { splitCommaList } from "../../../shared/input/host-port.js";
@@ -63,7 +64,7 @@ export async function exportObjects(
         throw invalidArgument(`--type is "${type}", expected ${listObjectTypeNames(shards).join(" or ")}`);
       }
       if (!force) checkNoPendingWork(shards, "--force");
-      const givenUp = shards.reduce((sum, shard) => sum + (shard.givenUpCount ?? 0), 0);
+      const givenUp = sumOf(shards, (shard) => shard.givenUpCount ?? 0);
       if (givenUp > 0)
         call.output.note(`warning: the export lacks ${pluralize(givenUp, "given-up task")}: see object errors`);
       for (const note of orphanNotes(shards, type)) call.output.note(escapeControlChars(note));

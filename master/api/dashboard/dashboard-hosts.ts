@@ -1,5 +1,6 @@
 /** Dashboard queries about hosts: the cells of the overview's host map, pages of the host table, and single hosts. */
 
+import { sumOf } from "../../../shared/collections/sum.js";
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { levelOfState, type StateLevel } from "../../../shared/text/state-levels.js";
@@ -61,7 +62,7 @@ export interface DashboardHostOverview {
 /** Returns a cell for each host that is not removed. If there are more than `max`, keeps those in the worst states. */
 export function* buildDashboardHostOverview(view: PlanView, max: number): SteppedComputation<DashboardHostOverview> {
   const cells = yield* cellsOf(view, () => true);
-  const writesPerSecond = cells.reduce((sum, cell) => sum + cell.writesPerSecond, 0);
+  const writesPerSecond = sumOf(cells, (cell) => cell.writesPerSecond);
   if (cells.length <= max) return { hosts: cells, more: 0, writesPerSecond };
   const worst = cells.map((cell, at) => ({ cell, at, rank: rankOf(cell) })).sort((a, b) => a.rank - b.rank);
   const kept = worst.slice(0, max).sort((a, b) => a.at - b.at);

@@ -6,6 +6,7 @@
  * answer contains object keys only from hosts that allow their keys to be shown.
  */
 
+import { sumOf } from "../../../shared/collections/sum.js";
 import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { limitsText } from "../../../shared/text/limits-text.js";
@@ -22,7 +23,6 @@ import {
   type KeyspaceObjectStats,
   keyspaceSummaryOf,
   type MethodRunStats,
-  sumOf,
   toMethodRunsPerSecond,
 } from "../../views/keyspace-views.js";
 import type { LeadingMasterState } from "../../views/leader-state.js";

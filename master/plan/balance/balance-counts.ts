@@ -1,4 +1,6 @@
 /** The replica counts that balancing compares, and the differences between hosts that it tolerates. */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, MasterStateView, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../pass/plan-context.js";
@@ -34,7 +36,7 @@ export function forecastReplicaCounts(
   hosts: readonly HostRecord[],
 ): { readonly counts: Map<HostId, number>; readonly tolerance: number } {
   const counts = new Map(hosts.map(({ hostId }) => [hostId, ctx.weightOf(hostId)]));
-  return { counts, tolerance: balanceToleranceOf(ctx, [...counts.values()].reduce((a, b) => a + b, 0) / hosts.length) };
+  return { counts, tolerance: balanceToleranceOf(ctx, sumOf(counts.values(), Number) / hosts.length) };
 }
 
 interface HostCount {

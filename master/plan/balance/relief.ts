@@ -11,6 +11,7 @@
  * - A shard moves only if all of its members are live, because its quorum would otherwise depend on the new member.
  */
 
+import { sumOf } from "../../../shared/collections/sum.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { currentAndPlannedHostsOf, type HostRecord, stepTargetOf } from "../../db/index.js";
@@ -102,7 +103,7 @@ function* unload(
       leaves: leaves(ctx, from, shardId),
     }))
     .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
-  let freedBytes = held.reduce((sum, one) => sum + (one.leaves ? one.bytes : 0), 0);
+  let freedBytes = sumOf(held, (one) => (one.leaves ? one.bytes : 0));
   const obstacles = new Set<string>();
   for (const { shardId, bytes } of held.filter((one) => one.bytes > 0 && !one.leaves)) {
     yield;

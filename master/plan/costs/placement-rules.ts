@@ -20,6 +20,7 @@
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
 
+import { sumOf } from "../../../shared/collections/sum.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { HostRecord, ShardSpec } from "../../db/index.js";
 
@@ -213,7 +214,7 @@ export function findPlacementRulesProblem(
   if (members !== undefined && members !== spec.voters) {
     return `a rule requires ${pluralize(members, "member")}, the shard has ${pluralize(spec.voters, "voter")}`;
   }
-  const grouped = groups.reduce((sum, group) => sum + group.count, 0);
+  const grouped = sumOf(groups, (group) => group.count);
   if (groups.length > 0 && spec.nonVotings !== 0 && spec.nonVotings !== grouped) {
     return `the groups have ${pluralize(grouped, "member")}, expected ${spec.nonVotings} as non-voting members are wanted`;
   }

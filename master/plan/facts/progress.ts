@@ -10,6 +10,7 @@
  * - The target host is not blamed if a transfer waits for its sender, or is slow because of the sender.
  */
 
+import { sumOf } from "../../../shared/collections/sum.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { MemberProgress } from "../../../shared/types/replica-report.js";
 import { isMemberNearlyCaughtUp } from "../../../shared/types/report-rows.js";
@@ -234,10 +235,7 @@ function isSenderSlow(ctx: PlanContext, { leader, hostId }: TrackedFollower, bel
  * running transfers to the host, or the speed of a finished transfer if that is higher.
  */
 function speedTo(ctx: PlanContext, hostId: HostId): number {
-  const running = ctx.additions.streams.reduce(
-    (sum, { to, bytesPerSecond }) => sum + (to === hostId ? bytesPerSecond : 0),
-    0,
-  );
+  const running = sumOf(ctx.additions.streams, ({ to, bytesPerSecond }) => (to === hostId ? bytesPerSecond : 0));
   return Math.max(
     running,
     ...ctx.additions.samples.flatMap(({ to, bytesPerSecond }) => (to === hostId ? bytesPerSecond : [])),

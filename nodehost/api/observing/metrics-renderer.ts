@@ -4,6 +4,8 @@
  *
  * If Dragonboat has the same metric, we use Dragonboat's name for it, with a different prefix.
  */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import { setBuildInfoMetric } from "../../../shared/env/build-info.js";
 import type { MetricLabels } from "../../../shared/env/env.js";
 import { WRITE_REFUSAL_CAUSES } from "../../../shared/types/capacity.js";
@@ -36,11 +38,7 @@ export class MetricsRenderer {
   }
 
   #ofReplicas(replicas: readonly Replica[]): void {
-    const sum = (of: (replica: Replica) => number): number => {
-      let total = 0;
-      for (const replica of replicas) total += of(replica);
-      return total;
-    };
+    const sum = (of: (replica: Replica) => number): number => sumOf(replicas, of);
     this.#set("drumline_replicas", "Replicas on this host", replicas.length);
     this.#set("drumline_leaders", "Replicas that are leaders", sum(leads));
     const faulty = sum(({ fault }) => Number(fault !== ""));

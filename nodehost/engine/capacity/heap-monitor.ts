@@ -12,6 +12,8 @@
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
  * - No member is stopped or delayed. The only things refused are new writes, and new replicas that have no vote yet.
  */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HeapPulse } from "../../../shared/raft/pulse.js";
@@ -507,7 +509,7 @@ export class HeapMonitor {
   }
 
   #cacheBytes(): number {
-    return [...this.#caches].reduce((sum, { bytes }) => sum + bytes, 0);
+    return sumOf(this.#caches, ({ bytes }) => bytes);
   }
 
   #limitCaches(liveBytes: number): void {
@@ -543,7 +545,7 @@ export class HeapMonitor {
    */
   #shareOut(liveBytes: number): void {
     const opaque = [...this.#parts.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);
-    const size = opaque.reduce((sum, replica) => sum + snapshotSizeOf(replica), 0);
+    const size = sumOf(opaque, snapshotSizeOf);
     if (size === 0) return;
     const { ownBytes, gapBytes } = this.#sum();
     this.#density = Math.min(DENSITY.max, Math.max(0, liveBytes - this.#baseBytes - ownBytes + gapBytes) / size);

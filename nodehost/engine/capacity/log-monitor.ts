@@ -6,6 +6,7 @@
  */
 
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
+import { sumOf } from "../../../shared/collections/sum.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -202,7 +203,7 @@ export class LogMonitor {
     if (excess <= 1) return above;
     const holders = [...use.holders()].filter(({ liveBytes }) => liveBytes > 0);
     const sizes = holders.map(({ liveBytes }) => liveBytes);
-    const total = sizes.reduce((sum, size) => sum + size, 0);
+    const total = sumOf(sizes, Number);
     const share = computeMaxMinFairCap(sizes, total / excess);
     for (const holder of holders) {
       const replica = holder.liveBytes > share ? this.running(holder) : undefined;

@@ -3,6 +3,8 @@
  * It needs no master: a host's load is estimated by counting the shards that it leads, among the shards with a replica
  * on this host.
  */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Replica } from "../replica/replica.js";
@@ -64,7 +66,7 @@ export class LeadershipTargetRanker {
     // the average count instead.
     const restarted = restarts.restartedSince(nowMs - RESTART_WINDOW_MS);
     for (const counts of Object.values(this.#leaders)) {
-      const average = [...counts.values()].reduce((sum, count) => sum + count, 0) / Math.max(1, leading.size);
+      const average = sumOf(counts.values(), Number) / Math.max(1, leading.size);
       for (const host of hosts) if (!leading.has(host) && !restarted.has(host)) counts.set(host, average);
     }
   }

@@ -1,4 +1,6 @@
 /** Answers an operator's questions about one object, and about failing tasks. It runs no application code. */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import {
   type EncodedFailure,
   type EncodedInspection,
@@ -124,7 +126,7 @@ export function givenUpEffectsStatus(
 }
 
 function overflowOf(shard: Shard, selection: TaskSelection): Pick<FailingTasksPage, "givenUpOverflow"> {
-  const givenUpOverflow = selectOverflow(shard, selection).reduce((sum, { count }) => sum + count, 0);
+  const givenUpOverflow = sumOf(selectOverflow(shard, selection), ({ count }) => count);
   return givenUpOverflow === 0 ? {} : { givenUpOverflow };
 }
 

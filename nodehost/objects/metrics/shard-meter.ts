@@ -2,6 +2,8 @@
  * Measures the objects and pending tasks of a shard on its leader. It reads only totals, and never scans all objects or
  * tasks.
  */
+
+import { sumOf } from "../../../shared/collections/sum.js";
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudgetName } from "../../../shared/types/object-reports.js";
@@ -109,7 +111,7 @@ export class ObjectShardMeter {
       rows: machine.data.rowCounts().rows,
       unfilled,
       leftOut,
-      newer: machine.newerObjects().reduce((sum, [, count]) => sum + count, 0),
+      newer: sumOf(machine.newerObjects(), ([, count]) => count),
       held: machine.data.imports.heldCount,
       alarms: tasks.alarms,
       messages: tasks.messages + outbox.all.size,
@@ -126,10 +128,7 @@ export class ObjectShardMeter {
           return { type, method: taskDisplayName(name), count };
         },
       ),
-      givenUpOverflow: (runsNoTasks(this.#replica) ? [] : machine.data.overflow.all).reduce(
-        (sum, { count }) => sum + count,
-        0,
-      ),
+      givenUpOverflow: sumOf(runsNoTasks(this.#replica) ? [] : machine.data.overflow.all, ({ count }) => count),
       keyPeriodMs: machine.data.keys.shortenedPeriodMs(shardTime(this.#replica)) ?? LIMITS.objectKeyMs,
       waitingMs: this.#waitingMs(),
       aheadMs: shardClockAheadOfHostMs(this.#replica),

@@ -4,6 +4,7 @@
  */
 
 import { Access, type ClientAccess, DeploymentPin } from "../../access/index.js";
+import { sumOf } from "../../collections/sum.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
@@ -545,8 +546,8 @@ export class MasterClient {
       if (ours.some(({ wanted }) => wanted !== "draining" && wanted !== "removed")) {
         throw new OpError("DL_ERR_ABORTED", "the drain was canceled: a host is no longer draining");
       }
-      const left = ours.reduce((sum, { members }) => sum + members, 0);
-      const from = ours.reduce((sum, { drainedFrom }) => sum + drainedFrom, 0);
+      const left = sumOf(ours, ({ members }) => members);
+      const from = sumOf(ours, ({ drainedFrom }) => drainedFrom);
       await options?.onProgress?.({ left, from, remainingMs: Math.max(0, ...ours.map((h) => h.drainRemainingMs)) });
       return left === 0
         ? { done: undefined }

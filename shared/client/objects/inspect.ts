@@ -1,4 +1,6 @@
 /** An operator's view of objects: one object as it is stored, and the calls, tasks and effects that have failed. */
+
+import { sumOf } from "../../collections/sum.js";
 import { errorText } from "../../errors.js";
 import {
   type EncodedFailure,
@@ -75,12 +77,12 @@ export async function collectFailureReport(
   const answered = valuesOf(pages).flat();
   const failing = answered.flatMap((page) => page.failing);
   const givenUp = answered.flatMap((page) => page.givenUp ?? []);
-  const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), 0);
-  const givenUpOverflow = answered.reduce((sum, page) => sum + (page.givenUpOverflow ?? 0), 0);
+  const givenUpCount = sumOf(answered, (page) => page.givenUpCount ?? 0);
+  const givenUpOverflow = sumOf(answered, (page) => page.givenUpOverflow ?? 0);
   const byTime = (a: ObjectFailure, b: ObjectFailure): number => (a.timeMs ?? 0) - (b.timeMs ?? 0);
   return {
     failing: failing.map(decoded).sort(byTime),
-    failingCount: answered.reduce((sum, { count }) => sum + count, 0),
+    failingCount: sumOf(answered, ({ count }) => count),
     ...(givenUpCount > 0 && { givenUp: givenUp.map(decoded).sort(byTime), givenUpCount }),
     ...(givenUpOverflow > 0 && { givenUpOverflow }),
     calls: recent.map(decoded).sort(byTime),

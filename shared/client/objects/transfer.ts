@@ -1,5 +1,6 @@
 /** Export and import of the objects of a keyspace, page by page. */
 
+import { sumOf } from "../../collections/sum.js";
 import { copyError, errorDetailOf, hasErrorCode, isOpError, OpError } from "../../errors.js";
 import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
@@ -136,8 +137,8 @@ export async function* exportShards(
 
 /** Throws DL_ERR_UNSAFE if these shards have pending messages or unfinished effects, which an export leaves out. */
 export function checkNoPendingWork(shards: readonly ObjectShardStatus[], forceOption: string): void {
-  const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
-  const effects = shards.reduce((sum, shard) => sum + (shard.effects ?? 0), 0);
+  const messages = sumOf(shards, (shard) => shard.messages);
+  const effects = sumOf(shards, (shard) => shard.effects ?? 0);
   if (messages + effects === 0) return;
   const what =
     messages > 0
@@ -642,7 +643,7 @@ class Pass {
     }
     const { imported } = this.#report;
     const [own = 0, ...others] = this.#failures.map(({ unsure }) => unsure);
-    const more = others.reduce((sum, records) => sum + records, 0);
+    const more = sumOf(others, Number);
     const pages = [own > 0 ? `the ${own} of this page` : [], more > 0 ? `${more} of other pages` : []].flat();
     const unsure = pages.length > 0 ? `, and perhaps ${pages.join(" and ")}` : "";
     const count = imported === 0 && unsure === "" ? "nothing was" : `${imported} objects were`;
@@ -697,7 +698,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
 }
 
 function pagesOf(entries: readonly Entry[]): number {
-  return entries.reduce((sum, { bytes }) => sum + bytes, 0) / EXPORT_PAGE_LIMITS.bytes;
+  return sumOf(entries, ({ bytes }) => bytes) / EXPORT_PAGE_LIMITS.bytes;
 }
 
 function isInvalid(error: unknown): boolean {
