@@ -1,6 +1,6 @@
 /** The reason and the author of a command, which are recorded with every change. */
 import { invalidArgument } from "../../shared/input/arguments.js";
-import { pluralize } from "../../shared/text/count.js";
+import { abridge, pluralize } from "../../shared/text/count.js";
 
 const REASON_MAX = 300;
 const BY_MAX = 100;
@@ -32,7 +32,6 @@ export function formatCountWithReasons(
   reasons: readonly { readonly shardId: number; readonly text: string }[],
   noun: "member" | "shard",
 ): string {
-  const texts = reasons.slice(0, 5).map(({ shardId, text }) => `shard ${shardId}: ${text}`);
-  const rest = reasons.length > texts.length ? `; and ${reasons.length - texts.length} more` : "";
-  return `${pluralize(reasons.length, noun)} (${texts.join("; ")}${rest})`;
+  const texts = reasons.map(({ shardId, text }) => `shard ${shardId}: ${text}`);
+  return `${pluralize(reasons.length, noun)} (${abridge(texts, 5).join("; ")})`;
 }

@@ -7,7 +7,7 @@ import { MEMBER_AND_PLACEMENT_FIELDS } from "../../shared/client/masters/index.j
 import { firstSlotOfNthEqualRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { errorText, hasErrorCode, hasErrorReason, OpError } from "../../shared/errors.js";
 import { invalidArgument } from "../../shared/input/arguments.js";
-import { pluralize } from "../../shared/text/count.js";
+import { abridge, pluralize } from "../../shared/text/count.js";
 import { limitsText } from "../../shared/text/limits-text.js";
 import { riskLines } from "../../shared/text/refusal.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
@@ -270,8 +270,7 @@ function changeOfMembers(
     lines.push(`shard ${shard.shardId}: ${forecast.lines.join("; ")}`);
     if (forecast.against !== "") objections.push(`shard ${shard.shardId}: ${forecast.against}`);
   }
-  const more = objections.length > OBJECTIONS_SHOWN ? [`and ${objections.length - OBJECTIONS_SHOWN} more`] : [];
-  const against = [...objections.slice(0, OBJECTIONS_SHOWN), ...more].join("; ");
+  const against = abridge(objections, OBJECTIONS_SHOWN).join("; ");
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
   const advice = [
     ...voteChangeWarnings(record.spec, spec),

@@ -4,7 +4,7 @@
  * confirmed that state. Unknown shards are then adopted from the reports of their members.
  */
 import { OpError } from "../../shared/errors.js";
-import { pluralize } from "../../shared/text/count.js";
+import { abridge, pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/host-request.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Received } from "../../shared/wire/index.js";
@@ -99,7 +99,7 @@ function linesOf(view: PlanView, adopted: readonly ShardToAdopt[]): string[] {
       (id) => `shard ${id} is not known and runs nowhere: left alone, its id is not used again`,
     ),
   ];
-  return lines.length <= LINES_MAX ? lines : [...lines.slice(0, LINES_MAX), `and ${lines.length - LINES_MAX} more`];
+  return abridge(lines, LINES_MAX);
 }
 
 function silentHosts({ db, detector }: PlanView): HostRecord[] {

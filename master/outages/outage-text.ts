@@ -1,4 +1,6 @@
 /** Describes outages in one sentence, for the event log and for the answers to queries about single shards. */
+
+import { listNames } from "../../shared/text/count.js";
 import { decimalDurationText } from "../../shared/text/duration.js";
 import type { MasterStateView, ShardOutage } from "../db/index.js";
 
@@ -7,11 +9,10 @@ const SHARDS_NAMED = 5;
 /** Describes outages that have all ended, or that all still last. If there are several, it names the first shards. */
 export function describeOutages(db: Pick<MasterStateView, "shards">, outages: readonly ShardOutage[]): string {
   const ids = [...new Set(outages.map(({ shardId }) => shardId))];
-  const names = ids.slice(0, SHARDS_NAMED).map((id) => db.shards.get(id)?.spec.name || `shard ${id}`);
-  const more = ids.length > SHARDS_NAMED ? ` and ${ids.length - SHARDS_NAMED} more` : "";
+  const names = ids.map((id) => db.shards.get(id)?.spec.name || `shard ${id}`);
   const times = outages[0]?.endedAtMs === 0 ? lastingText(outages) : endedText(outages);
   if (ids.length === 1) return times;
-  return `${ids.length} shards ${outages[0]?.endedAtMs === 0 ? "are" : "were"} ${times}: ${names.join(", ")}${more}`;
+  return `${ids.length} shards ${outages[0]?.endedAtMs === 0 ? "are" : "were"} ${times}: ${listNames(names, SHARDS_NAMED)}`;
 }
 
 function lastingText(outages: readonly ShardOutage[]): string {

@@ -1,4 +1,6 @@
 /** Names the hosts that keep failing although they send reports. Used by `status`, the dashboard and the metrics. */
+
+import { abridge } from "../../shared/text/count.js";
 import { explainFailedTargetHosts, type PlanView } from "../plan/index.js";
 
 const NAMED_MAX = 5;
@@ -24,6 +26,9 @@ export function summarizeHostFaults(view: PlanView): HostFaultSummary {
     ...[...failing, ...others].map(({ hostId, reason }) => `host ${hostId}: ${reason}`),
     ...badTargets.map(([hostId, note]) => `host ${hostId} is avoided, because a copy to it has failed: ${note}`),
   ];
-  const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more; see drumline host list`] : [];
-  return { failing: failing.length, badTargets: badTargets.length, lines: [...lines.slice(0, NAMED_MAX), ...more] };
+  return {
+    failing: failing.length,
+    badTargets: badTargets.length,
+    lines: abridge(lines, NAMED_MAX, "; see drumline host list"),
+  };
 }

@@ -1,4 +1,6 @@
 /** Names the overloaded hosts and their hot shards, for `status` and the dashboard. */
+
+import { abridge } from "../../shared/text/count.js";
 import type { HostOverload } from "../../shared/types/host-report.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { CurrentReports } from "../detect/index.js";
@@ -15,8 +17,7 @@ export function describeOverloadedHosts(view: PlanView): string[] {
     .flatMap(({ hostId, load: { overload } }) => (overload && current.has(hostId) ? [{ hostId, ...overload }] : []))
     .sort((a, b) => b.rejectedPerSecond - a.rejectedPerSecond)
     .map((overload) => `host ${overload.hostId}: ${describeOverload(view, overload)}`);
-  const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more; see drumline host list`] : [];
-  return [...lines.slice(0, NAMED_MAX), ...more];
+  return abridge(lines, NAMED_MAX, "; see drumline host list");
 }
 
 /** Describes the symptoms of an overloaded host, and names the shards that cause the load. */

@@ -5,6 +5,7 @@
  */
 
 import { LIMITS } from "../../shared/limits.js";
+import { abridge, listNames } from "../../shared/text/count.js";
 import { roundedDurationText } from "../../shared/text/duration.js";
 import type { CertificateExpiry } from "../../shared/types/host-report.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
@@ -56,8 +57,8 @@ function accessNotes(holders: readonly Holder[]): string[] {
       byWarning.getOrInsert(warning, []).push(holder);
     }
   }
-  const lines = [...byWarning].map(([warning, names]) => `${someOf(names)}: ${warning}`);
-  return lines.length <= NOTES_MAX ? lines : [...lines.slice(0, NOTES_MAX), `and ${lines.length - NOTES_MAX} more`];
+  const lines = [...byWarning].map(([warning, names]) => `${listNames(names, NAMED_MAX)}: ${warning}`);
+  return abridge(lines, NOTES_MAX);
 }
 
 interface Schedule {
@@ -138,9 +139,12 @@ export function certificateStatus(holders: readonly Holder[], nowMs: number) {
   const parts = [
     expiring.length === 0
       ? `${left(first)} (${all.length === 1 ? first.holder : `the first of ${all.length} to expire`})`
-      : someOf(expiring.map((one) => `${one.holder}: ${left(one)}`)),
+      : listNames(
+          expiring.map((one) => `${one.holder}: ${left(one)}`),
+          NAMED_MAX,
+        ),
     `CA: ${left(ca)}`,
-    unknown.length > 0 && `not reported by ${someOf(unknown)}`,
+    unknown.length > 0 && `not reported by ${listNames(unknown, NAMED_MAX)}`,
   ];
   return {
     text: parts.filter(Boolean).join("; "),
@@ -149,9 +153,4 @@ export function certificateStatus(holders: readonly Holder[], nowMs: number) {
     ca,
     unknown: unknown.slice(0, LIMITS.wireListMax),
   };
-}
-
-function someOf(texts: readonly string[]): string {
-  const more = texts.length > NAMED_MAX ? ` and ${texts.length - NAMED_MAX} more` : "";
-  return `${texts.slice(0, NAMED_MAX).join(", ")}${more}`;
 }

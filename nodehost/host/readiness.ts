@@ -10,6 +10,7 @@
  * Invariant: a host that was ready stays ready. So failures of other hosts, masters or NATS never make it unready.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { abridge } from "../../shared/text/count.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { memberAddressOf } from "../../shared/types/membership.js";
 import { isQuorum } from "../../shared/types/quorum.js";
@@ -131,8 +132,7 @@ export class Readiness {
     const waitsForPeer =
       env.now() - this.#sinceMs < READINESS_PEER_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
     if (lines.length > 0 || waitsForPeer) {
-      const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more replicas`] : [];
-      this.#why = [...lines.slice(0, NAMED_MAX), ...more, ...problems.slice(0, NAMED_MAX)].join("\n");
+      this.#why = [...abridge(lines, NAMED_MAX, " replicas"), ...problems.slice(0, NAMED_MAX)].join("\n");
       return;
     }
     if (this.#pending.size > 0 || problems.length > 0) {

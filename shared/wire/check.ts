@@ -5,6 +5,7 @@
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { escapeControlChars } from "../text/escape.js";
+import { truncateText } from "../text/thrown.js";
 
 /** Validates a required integer, and returns it. safe-reader.ts has already refused integers above 2^53 − 1. */
 export function checkPositiveField(value: number, what: string): number {
@@ -36,7 +37,7 @@ export function sanitizeTextField(value: string, what: string): string {
  * which truncation can leave behind. A lone surrogate cannot be encoded as UTF-8, and makes `encodeURI` throw.
  */
 export function truncateForWire(value: string, charsMax: number = LIMITS.wireTextCharsMax): string {
-  return (value.length <= charsMax ? value : `${value.slice(0, charsMax - 1)}…`).toWellFormed();
+  return truncateText(value, charsMax);
 }
 
 /** Validates that a list has at most `max` elements. */

@@ -8,6 +8,8 @@
  * - A host gets no replicas if it does not support the current level. Its reports are still accepted, so that it is
  *   not mistaken for a dead host.
  */
+
+import { listNames } from "../../../shared/text/count.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanView } from "../pass/types.js";
@@ -60,10 +62,7 @@ export function featureLevelNoteLines(view: FeatureLevelView): string[] {
     if (note === "") continue;
     notes.getOrInsert(note, []).push(raftAddress);
   }
-  return [...notes].map(([note, addresses]) => {
-    const more = addresses.length > NAMED_MAX ? ` and ${addresses.length - NAMED_MAX} more` : "";
-    return `${addresses.sort().slice(0, NAMED_MAX).join(", ")}${more}: ${note}`;
-  });
+  return [...notes].map(([note, addresses]) => `${listNames(addresses.sort(), NAMED_MAX)}: ${note}`);
 }
 
 function holdsLevelBack(view: FeatureLevelView, hostId: HostId): boolean {

@@ -3,7 +3,7 @@
  * of an operation. It has the sentences of the waits that carry data, and the phrases that several rules share.
  */
 
-import { pluralize } from "../../../shared/text/count.js";
+import { listNames, pluralize } from "../../../shared/text/count.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { type DataWait, type HostPlacementObstacle, TEXT_WAIT_KINDS, type WaitReason } from "./waits.js";
 
@@ -90,8 +90,7 @@ function outageText(gone: readonly HostId[], running: readonly HostId[]): string
 }
 
 function namesOf(hostIds: readonly HostId[]): string {
-  const more = hostIds.length > NAMED_HOSTS_MAX ? ` and ${hostIds.length - NAMED_HOSTS_MAX} more` : "";
-  return `${hostIds.slice(0, NAMED_HOSTS_MAX).join(", ")}${more}`;
+  return listNames(hostIds, NAMED_HOSTS_MAX);
 }
 
 /**

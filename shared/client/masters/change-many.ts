@@ -4,6 +4,7 @@
  * never reverted. After an error, repeating the call makes the remaining changes.
  */
 import { OpError } from "../../errors.js";
+import { abridge } from "../../text/count.js";
 import { MASTER_SERVICE, type Sent } from "../../wire/index.js";
 import type { CallMastersFunction } from "./names.js";
 import { type ManagedShard, shardFromWire } from "./views.js";
@@ -51,8 +52,7 @@ export async function updateSelectedShards(
   const against = checked.flatMap(({ shardId, against: why }) => (why === "" ? [] : [`shard ${shardId}: ${why}`]));
   if (request.dryRun === true) return checked;
   if (against.length > 0 && request.force !== true) {
-    const more = against.length > 5 ? `; and ${against.length - 5} more` : "";
-    throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against.slice(0, 5).join("; ")}${more}`);
+    throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${abridge(against, 5).join("; ")}`);
   }
   return await inTurns(shards, ({ shardId, name, revision }) =>
     changeOne(ask, { ...request, shardId, revision }, name),
