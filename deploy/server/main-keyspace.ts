@@ -7,6 +7,7 @@ import { isShardOfUnfinishedRestore, type KeyspaceRecord, keyspaceGrowthOf } fro
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
+import { pause } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import { pluralize } from "../../shared/text/count.js";
@@ -289,7 +290,7 @@ async function until(
     const passedMs = env.now() - startMs;
     if (passedMs > limitMs) throw new OpError("DL_ERR_TIMEOUT", `waited ${limitMs / 1_000} s for ${what}`);
     const pauseMs = Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, passedMs * PAUSE_MS.share));
-    await new Promise<void>((resolve) => env.timers.after(pauseMs, resolve));
+    await pause(env.timers, pauseMs);
   }
 }
 

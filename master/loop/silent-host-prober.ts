@@ -12,7 +12,7 @@
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ASK_MS, fetchHostIdentity, RELAY_MS } from "../../shared/client/port.js";
-import type { Env } from "../../shared/env/env.js";
+import { type Env, waitAtMost } from "../../shared/env/env.js";
 import { errorDetailOf, errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostProbeAnswer } from "../../shared/types/host-answer.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -101,10 +101,7 @@ export class SilentHostProber {
     const first = questions.filter(({ host }) => others.has(host.hostId));
     this.#waiting = new Map([...first.map((question) => [question.host.hostId, question] as const), ...others]);
     this.#advance();
-    const late = Promise.withResolvers<void>();
-    const timer = this.#options.env.timers.after(ADMIN_WAIT_MS, late.resolve);
-    await Promise.race([late.promise, Promise.all(questions.map(({ ended }) => ended.promise))]);
-    timer.cancel();
+    await waitAtMost(this.#options.env.timers, ADMIN_WAIT_MS, Promise.all(questions.map(({ ended }) => ended.promise)));
   }
 
   close(): void {

@@ -8,7 +8,7 @@
  * Invariant: only a rise of the lineage that the move caused is confirmed here. A recovery before or after the move
  * still needs an operator's review.
  */
-import type { Env } from "../../shared/env/env.js";
+import { type Env, pause } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
 import type { MasterStore } from "./store.js";
 
@@ -35,7 +35,7 @@ export async function confirmMasterAddressMove(
       await store.commit({ kind: "confirmLineage", lineage, reason, atMs: env.wallClockMs() });
     } catch (error) {
       if (!isOpError(error)) throw error;
-      await new Promise<void>((resolve) => env.timers.after(AGAIN_MS, resolve));
+      await pause(env.timers, AGAIN_MS);
     }
   }
 }

@@ -8,7 +8,7 @@
 
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import type { CallLimits } from "../../shared/access/index.js";
-import type { Env } from "../../shared/env/env.js";
+import { type Env, waitAtMost } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { CallScheduler } from "../../shared/scheduling/call-scheduler.js";
 import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
@@ -107,13 +107,7 @@ export class CallStreams {
   async close(): Promise<void> {
     this.#isClosing = true;
     const left = Promise.all([...this.#streams].map((stream) => stream.leave()));
-    await new Promise<void>((resolve) => {
-      const timer = this.#options.env.timers.after(LEAVE_MS, resolve);
-      void left.then(() => {
-        timer.cancel();
-        resolve();
-      });
-    });
+    await waitAtMost(this.#options.env.timers, LEAVE_MS, left);
   }
 
   #share(): number {

@@ -13,7 +13,7 @@
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
-import { type Env, pause, type TimerHandle } from "../env/env.js";
+import { type Env, pause, waitAtMost } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { isObject } from "../kinds.js";
 import { LIMITS } from "../limits.js";
@@ -312,15 +312,10 @@ class Connector {
   }
 
   async #flush(connection: NatsConnection): Promise<void> {
-    let timer: TimerHandle | undefined;
-    const late = new Promise<void>((resolve) => {
-      timer = this.#env.timers.after(CLOSE_FLUSH_MS, resolve);
-    });
     const flushed = connection.flush().catch((error: unknown) => {
       this.#env.logger.debug({ error: errorText(error) }, "the last messages to the bus may be lost");
     });
-    await Promise.race([late, flushed]);
-    timer?.cancel();
+    await waitAtMost(this.#env.timers, CLOSE_FLUSH_MS, flushed);
   }
 }
 

@@ -63,6 +63,22 @@ export function pause(
   });
 }
 
+/** Waits for `work`, but no longer than `limitMs`. Resolves to false if the time is up first, and the work continues. */
+export async function waitAtMost(
+  timers: Pick<Timers, "after">,
+  limitMs: number,
+  work: Promise<unknown>,
+): Promise<boolean> {
+  const { promise, resolve, reject } = Promise.withResolvers<boolean>();
+  const timer = timers.after(limitMs, () => resolve(false));
+  work.then(() => resolve(true), reject);
+  try {
+    return await promise;
+  } finally {
+    timer.cancel();
+  }
+}
+
 /** The only source of randomness. Seeded in tests. */
 export interface Random {
   /** Uniform in [0, 1). */

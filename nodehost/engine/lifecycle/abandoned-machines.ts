@@ -6,7 +6,7 @@
  * Invariant: the directory of an abandoned on-disk state machine is not opened again, because the update may still
  * write.
  */
-import type { Env, TimerHandle } from "../../../shared/env/env.js";
+import { type Env, waitAtMost } from "../../../shared/env/env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ReplicaKey } from "../../logdb/port.js";
@@ -36,11 +36,7 @@ export class AbandonedMachines {
     const hangs = isStalled || (config.managed && rsm.backlog > 0);
     const closed = rsm.close().finally(onClosed);
     if (!hangs) return closed;
-    let timer: TimerHandle | undefined;
-    const isOverdue = new Promise<boolean>((resolve) => {
-      timer = timers.after(isStalled ? replica.electionTimeoutMs : LIMITS.slowMachineMs, () => resolve(true));
-    });
-    if (!(await Promise.race([closed.then(() => false), isOverdue]).finally(() => timer?.cancel()))) return;
+    if (await waitAtMost(timers, isStalled ? replica.electionTimeoutMs : LIMITS.slowMachineMs, closed)) return;
     logger.warn(
       { shardId, replicaId },
       "the state machine's update does not return: stopping the replica without waiting for it",

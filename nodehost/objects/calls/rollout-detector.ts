@@ -7,7 +7,7 @@
  * each app.
  */
 
-import type { Env } from "../../../shared/env/env.js";
+import { type Env, waitAtMost } from "../../../shared/env/env.js";
 import { errorDetailOf, invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 
 /** The commands and queries of a module, by type. */
@@ -91,19 +91,13 @@ export class RolloutDetector {
     return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }
 
-  #round(app: string, names: Map<string, MethodNamesByType>): Promise<void> {
+  async #round(app: string, names: Map<string, MethodNamesByType>): Promise<void> {
     const { env, others, ask } = this.#options;
     const all = others();
     for (const address of names.keys()) if (!all.includes(address)) names.delete(address);
     const first = all.length > HOSTS_MAX ? env.random.int(all.length) : 0;
     const asked = [...all.slice(first), ...all.slice(0, first)].slice(0, HOSTS_MAX);
     const answers = asked.map(async (address) => names.set(address, await ask(address, app, ROUND_MS)));
-    return new Promise((resolve) => {
-      const timer = env.timers.after(ROUND_MS, resolve);
-      void Promise.allSettled(answers).then(() => {
-        timer.cancel();
-        resolve();
-      });
-    });
+    await waitAtMost(env.timers, ROUND_MS, Promise.allSettled(answers));
   }
 }

@@ -3,7 +3,7 @@
  * stops. An attempt to run an effect takes a concurrency slot when the runner claims the effect. It keeps the slot
  * until it ends or times out. Shards that wait for a slot are served round-robin.
  */
-import type { Timers } from "../../../shared/env/env.js";
+import { type Timers, waitAtMost } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { BackgroundJob } from "../admission/background-job.js";
@@ -151,11 +151,7 @@ export class EffectLimiter {
   finish(timers: Pick<Timers, "after">, timeoutMs: number): Promise<void> | undefined {
     this.#isFinishing = true;
     const idle = this.idle();
-    if (idle === undefined) return undefined;
-    return new Promise((resolve) => {
-      const timer = timers.after(timeoutMs, resolve);
-      void idle.then(resolve).then(() => timer.cancel());
-    });
+    return idle && waitAtMost(timers, timeoutMs, idle).then(() => {});
   }
 
   readonly #isBusy = (): boolean => this.#running > 0;
