@@ -117,10 +117,7 @@ export class SimFile {
     }
     this.#dirty.clear();
     if (random() < 0.5) this.size = this.#durableSize;
-    this.#durableSize = this.size;
-    for (const number of [...this.#blocks.keys()]) {
-      if (number * SIM_BLOCK_BYTES >= this.size) this.#blocks.delete(number);
-    }
+    this.cut(this.size);
   }
 
   /** Drops a random number of the newest unsynced versions of each block. The file size stays the same. */

@@ -14,8 +14,7 @@ export function registerPulseTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerOrderTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a beat connects and tells the durable sequence, and is not a message", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     a.transport.beat(b.hostId);
     a.transport.flush();
     await b.recorder.until(() => b.recorder.beats.length === 1);
@@ -34,8 +33,7 @@ function registerOrderTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("pulses of every form arrive equal, in order with the messages around them", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     await c.sendUntil(a, b.hostId, () => b.recorder.received.length > 0);
     const before = b.recorder.received.length;
     for (const [i, pulse] of samplePulses().entries()) {
@@ -59,8 +57,7 @@ function registerOrderTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerLossTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a pulse alone opens the connection, and is lost until it is open", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const [pulse] = samplePulses();
     assert.ok(pulse !== undefined);
     assert.equal(a.transport.hostAt(b.address), undefined);
@@ -82,8 +79,7 @@ function registerLossTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("a malformed pulse breaks the connection and reaches nobody", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     await c.sendUntil(a, b.hostId, () => b.recorder.received.length > 0);
     const w = new ByteWriter();
     const start = beginFrame(w, FrameKind.Pulse);

@@ -3,20 +3,11 @@ import assert from "node:assert/strict";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { SnapshotHeader } from "../../transport/port.js";
 import { createErrorCodeMatcher, SAMPLE_SNAPSHOT_HEADER } from "./suite-kit.js";
-import type { ClusterTestRegistrar } from "./test-cluster.js";
+import type { ClusterTestRegistrar, TransportTestHost } from "./test-cluster.js";
 
 const CHUNK = 64 * 1024;
 
-/** A promise that the test resolves. */
-function gate(): { readonly opened: Promise<void>; open(): void } {
-  let open = (): void => {};
-  const opened = new Promise<void>((resolve) => {
-    open = resolve;
-  });
-  return { opened, open: () => open() };
-}
-
-async function* source(chunks: number, seen: { produced: number; returned: boolean }): AsyncGenerator<Uint8Array> {
+async function* source(chunks: number, seen = fresh()): AsyncGenerator<Uint8Array> {
   try {
     for (let i = 0; i < chunks; i++) {
       seen.produced += 1;
@@ -31,9 +22,20 @@ function fresh(): { produced: number; returned: boolean } {
   return { produced: 0, returned: false };
 }
 
-/** Never settles. */
-function endless(): Promise<void> {
-  return new Promise(() => {});
+/** Yields one chunk, and then stalls permanently. */
+async function* slow(): AsyncGenerator<Uint8Array> {
+  yield new Uint8Array(10);
+  await new Promise(() => {});
+}
+
+/** Sends a snapshot with the sample header. */
+function sendSample(
+  from: TransportTestHost,
+  to: TransportTestHost,
+  chunks: AsyncIterable<Uint8Array>,
+  signal?: AbortSignal,
+) {
+  return from.transport.sendSnapshot(to.hostId, SAMPLE_SNAPSHOT_HEADER, chunks, signal);
 }
 
 export function registerSnapshotTests(clusterTest: ClusterTestRegistrar): void {
@@ -46,8 +48,7 @@ export function registerSnapshotTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerTransferTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a snapshot arrives whole, with its header, and is acknowledged after it is stored", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     let header: SnapshotHeader | undefined;
     const parts: Uint8Array[] = [];
     let stored = false;
@@ -64,7 +65,7 @@ function registerTransferTests(clusterTest: ClusterTestRegistrar): void {
       yield new Uint8Array(0);
       yield big.subarray(1);
     }
-    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, chunks());
+    await sendSample(a, b, chunks());
     assert.ok(stored);
     assert.deepEqual(header, SAMPLE_SNAPSHOT_HEADER);
     assert.equal(Buffer.compare(Buffer.concat(parts), big), 0);
@@ -74,25 +75,22 @@ function registerTransferTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("an empty snapshot is a snapshot", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
-    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(0, fresh()));
+    const [a, b] = await c.twoHosts();
+    await sendSample(a, b, source(0));
     assert.equal(b.transport.stats().snapshotsReceived, 1);
   });
 
   clusterTest("a receiver that needs nothing more may accept early", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     b.recorder.store = async () => {};
     const seen = fresh();
-    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(2000, seen));
+    await sendSample(a, b, source(2000, seen));
     assert.ok(seen.returned);
     assert.ok(seen.produced < 2000);
   });
 
   clusterTest("backpressure: the source is read only as fast as the receiver reads", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const seen = fresh();
     const total = 1024;
     let consumed = 0;
@@ -104,7 +102,7 @@ function registerTransferTests(clusterTest: ClusterTestRegistrar): void {
         furthest = Math.max(furthest, seen.produced - consumed);
       }
     };
-    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(total, seen));
+    await sendSample(a, b, source(total, seen));
     assert.equal(consumed, total);
     assert.ok(furthest < total / 2, `the source ran ${furthest} of ${total} chunks ahead`);
   });
@@ -118,8 +116,7 @@ function registerResumeTests(clusterTest: ClusterTestRegistrar): void {
   };
   /** Returns the bytes that the receiver got, and the offsets that the sender was asked for. */
   const transfer = async (c: Parameters<Parameters<ClusterTestRegistrar>[1]>[0], goOnAt: number) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const parts: Uint8Array[] = [];
     const asked: number[] = [];
     b.recorder.store = async (_from, _header, chunks) => {
@@ -146,8 +143,7 @@ function registerResumeTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("a stream that can be read only once cannot continue: that is an error, not a gap", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     b.recorder.store = async (_from, _header, chunks) => {
       chunks.goOnAt?.(5);
       for await (const _ of chunks);
@@ -165,13 +161,12 @@ function registerResumeTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerBreakTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("the receiver's error reaches the sender with its code", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     b.recorder.store = async (_from, _header, chunks) => {
       for await (const _ of chunks) throw new OpError("DL_ERR_DISK_FULL", "no room");
     };
     const seen = fresh();
-    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(2000, seen));
+    const sent = sendSample(a, b, source(2000, seen));
     await assert.rejects(sent, createErrorCodeMatcher("DL_ERR_DISK_FULL"));
     assert.ok(seen.returned);
     assert.equal(b.transport.stats().snapshotsReceived, 0);
@@ -180,63 +175,54 @@ function registerBreakTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a refused hello refuses the stream with its code", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2, deploymentId: 78 });
-    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    const sent = sendSample(a, b, source(1));
     await assert.rejects(sent, createErrorCodeMatcher("DL_ERR_DEPLOYMENT_MISMATCH"));
   });
 
   clusterTest("abort: the sender gets DL_ERR_CANCELED, the receiver's reader an error", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const abort = new AbortController();
-    const broken = gate();
+    const broken = Promise.withResolvers<void>();
     let error: unknown;
     b.recorder.store = async (_from, _header, chunks) => {
       try {
         for await (const _ of chunks) abort.abort();
       } catch (e) {
         error = e;
-        broken.open();
+        broken.resolve();
         throw e;
       }
     };
-    async function* slow(): AsyncGenerator<Uint8Array> {
-      yield new Uint8Array(10);
-      await endless();
-    }
-    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, slow(), abort.signal);
+    const sent = sendSample(a, b, slow(), abort.signal);
     await assert.rejects(sent, createErrorCodeMatcher("DL_ERR_CANCELED"));
-    await broken.opened;
+    await broken.promise;
     assert.ok(isOpError(error));
-    const again = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()), abort.signal);
+    const again = sendSample(a, b, source(1), abort.signal);
     await assert.rejects(again, createErrorCodeMatcher("DL_ERR_CANCELED"));
   });
 }
 
 function registerEndTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a source that fails ends the stream on both sides", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
-    const reading = gate();
-    const broken = gate();
+    const [a, b] = await c.twoHosts();
+    const reading = Promise.withResolvers<void>();
+    const broken = Promise.withResolvers<void>();
     b.recorder.store = async (_from, _header, chunks) => {
       try {
-        for await (const _ of chunks) reading.open();
+        for await (const _ of chunks) reading.resolve();
       } catch (e) {
-        broken.open();
+        broken.resolve();
         throw e;
       }
     };
     async function* failing(): AsyncGenerator<Uint8Array> {
       yield new Uint8Array(10);
       // Tearing down a connection may lose what was written just before, so wait until the receiver reads.
-      await reading.opened;
+      await reading.promise;
       throw new Error("disk gone");
     }
-    await assert.rejects(
-      a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, failing()),
-      createErrorCodeMatcher("DL_ERR_ABORTED"),
-    );
-    await broken.opened;
+    await assert.rejects(sendSample(a, b, failing()), createErrorCodeMatcher("DL_ERR_ABORTED"));
+    await broken.promise;
     assert.equal(b.transport.stats().snapshotsReceived, 0);
   });
 
@@ -245,32 +231,25 @@ function registerEndTests(clusterTest: ClusterTestRegistrar): void {
     const limits = { snapshotStallMs: 2_000_000_000 };
     const a = await c.host({ host: 1, limits });
     const b = await c.host({ host: 2, limits });
-    const reading = gate();
-    const broken = gate();
+    const reading = Promise.withResolvers<void>();
+    const broken = Promise.withResolvers<void>();
     b.recorder.store = async (_from, _header, chunks) => {
       try {
-        for await (const _ of chunks) reading.open();
+        for await (const _ of chunks) reading.resolve();
       } catch (e) {
-        broken.open();
+        broken.resolve();
         throw e;
       }
     };
-    async function* slow(): AsyncGenerator<Uint8Array> {
-      yield new Uint8Array(10);
-      await endless();
-    }
-    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, slow());
+    const sent = sendSample(a, b, slow());
     const rejected = assert.rejects(sent, createErrorCodeMatcher("DL_ERR_UNREACHABLE"));
-    await reading.opened;
+    await reading.promise;
     await b.transport.close();
-    await broken.opened;
+    await broken.promise;
     await rejected;
-    const closed = assert.rejects(
-      b.transport.sendSnapshot(a.hostId, SAMPLE_SNAPSHOT_HEADER, slow()),
-      createErrorCodeMatcher("DL_ERR_CLOSED"),
-    );
+    const closed = assert.rejects(sendSample(b, a, slow()), createErrorCodeMatcher("DL_ERR_CLOSED"));
     await closed;
-    const gone = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    const gone = sendSample(a, b, source(1));
     await assert.rejects(gone, createErrorCodeMatcher("DL_ERR_UNREACHABLE"));
   });
 }
@@ -280,39 +259,38 @@ function registerBoundTests(clusterTest: ClusterTestRegistrar): void {
     const a = await c.host({ host: 1, limits: { snapshotStreamsOutMax: 2 } });
     const b = await c.host({ host: 2, limits: { snapshotStreamsInMax: 1 } });
     const other = await c.host({ host: 3 });
-    const begun = gate();
-    const release = gate();
+    const begun = Promise.withResolvers<void>();
+    const release = Promise.withResolvers<void>();
     b.recorder.store = async (_from, _header, chunks) => {
       for await (const _ of chunks);
-      begun.open();
-      await release.opened;
+      begun.resolve();
+      await release.promise;
     };
     other.recorder.store = b.recorder.store;
-    const first = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
-    await begun.opened;
-    const second = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    const first = sendSample(a, b, source(1));
+    await begun.promise;
+    const second = sendSample(a, b, source(1));
     await assert.rejects(second, createErrorCodeMatcher("DL_ERR_SYSTEM_BUSY"));
-    const third = a.transport.sendSnapshot(other.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
-    const fourth = a.transport.sendSnapshot(other.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    const third = sendSample(a, other, source(1));
+    const fourth = sendSample(a, other, source(1));
     await assert.rejects(fourth, createErrorCodeMatcher("DL_ERR_SYSTEM_BUSY"));
-    release.open();
+    release.resolve();
     await first;
     await third;
-    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    await sendSample(a, b, source(1));
     assert.equal(b.transport.stats().snapshotsReceived, 2);
   });
 
   clusterTest("P56: messages continue while a snapshot streams", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
-    const release = gate();
+    const [a, b] = await c.twoHosts();
+    const release = Promise.withResolvers<void>();
     b.recorder.store = async (_from, _header, chunks) => {
-      await release.opened;
+      await release.promise;
       for await (const _ of chunks);
     };
-    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(300, fresh()));
+    const sent = sendSample(a, b, source(300));
     await c.sendUntil(a, b.hostId, () => b.recorder.received.length > 5);
-    release.open();
+    release.resolve();
     await sent;
     assert.equal(b.transport.stats().snapshotsReceived, 1);
   });

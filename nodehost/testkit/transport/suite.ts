@@ -40,8 +40,7 @@ export function transportSuite(name: string, make: () => TransportHarness): void
 
 function registerHandshakeTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("both sides see each other's hello with the real address", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     c.addressBook.addresses.delete(a.hostId);
     c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
@@ -68,8 +67,7 @@ function registerHandshakeTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("what onHello throws travels to the other side (accepting side)", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     b.recorder.judge = () => {
       throw new OpError("DL_ERR_DATA_STALE", "sequence 41, seen 50");
     };
@@ -81,8 +79,7 @@ function registerHandshakeTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("what onHello throws travels to the other side (connecting side)", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     a.recorder.judge = () => {
       throw new OpError("DL_ERR_HOST_CLONED", "two nonces");
     };
@@ -95,8 +92,7 @@ function registerHandshakeTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("P58: another host at the expected address gets nothing", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const expected = "00000000-0000-4000-8000-000000000009";
     c.addressBook.addresses.set(expected, b.address);
     c.send(a, expected, numberedMessage(1));
@@ -108,8 +104,7 @@ function registerHandshakeTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("messages of every type arrive equal and in order", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     // Some message types are sent only when the peer's version is known, so open the connection first.
     await c.sendUntil(a, b.address, () => b.recorder.received.length > 0);
     const messages = sampleMessages();
@@ -123,8 +118,7 @@ function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("order holds over many flushes on one connection, in both directions at once", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const count = 20_000;
     for (let i = 0; i < count; i++) {
       a.transport.send(b.hostId, numberedMessage(i));
@@ -143,8 +137,7 @@ function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("large blocks pass through byte for byte", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
     const sent: WireMessage[] = [];
     for (let i = 0; i < 4; i++) {
@@ -168,8 +161,7 @@ function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("nothing leaves before flush", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     a.transport.send(b.hostId, numberedMessage(2));
@@ -182,8 +174,7 @@ function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerFailureTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a peer that restarts is reached again, and told apart by its incarnation", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     await b.transport.close();
@@ -211,8 +202,7 @@ function registerFailureTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("an address that changes is followed", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     const moved = await c.host({ host: 2, incarnation: 2 });
@@ -221,8 +211,7 @@ function registerFailureTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("after close nothing is delivered and calls are harmless", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     let closing: Promise<void> | undefined;
     b.recorder.afterMessages = () => {
       closing ??= b.transport.close();
@@ -253,8 +242,7 @@ function registerFailureTests(clusterTest: ClusterTestRegistrar): void {
 
 function registerBadPeerTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a bad block drops its whole frame and breaks the connection, typed on both sides", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const good = sampleEntryBlock({ shardId: 5, firstIndex: 1, term: 3, count: 1, cmdBytes: 10 });
     const bytes = good.bytes.slice();
     bytes[bytes.length - 1] = 0xee;
@@ -272,8 +260,7 @@ function registerBadPeerTests(clusterTest: ClusterTestRegistrar): void {
   });
 
   clusterTest("malformed bytes from one peer do not hurt the others", async (c) => {
-    const a = await c.host({ host: 1 });
-    const b = await c.host({ host: 2 });
+    const [a, b] = await c.twoHosts();
     const bad = await c.host({ host: 3 });
     c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);

@@ -78,6 +78,11 @@ export class TransportTestCluster {
     return { transport, recorder, hello: { ...local, raftAddress }, hostId: local.hostId, address: raftAddress };
   }
 
+  /** Starts the hosts 1 and 2 with default options. */
+  async twoHosts(): Promise<[TransportTestHost, TransportTestHost]> {
+    return [await this.host({ host: 1 }), await this.host({ host: 2 })];
+  }
+
   send(from: TransportTestHost, target: string, ...messages: WireMessage[]): void {
     for (const message of messages) from.transport.send(target, message);
     from.transport.flush();
