@@ -120,9 +120,7 @@ function specOf(request: Received.CreateKeyspaceRequest, db: MasterStateView, se
   const defaulted = request.defaulted.filter((field) => field !== "shards");
   const given = { voters, nonVotings, witnesses, placement, defaulted };
   if (app === "") throw invalidArgument("app is missing");
-  if (name === "" || name.length > NAME_MAX) {
-    throw invalidArgument(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
-  }
+  checkKeyspaceNameLength(name);
   const spec = { name, app, ...withShardDefaults(given, db, db.keyspaces.get(name)?.spec), settings, region: "" };
   checkShardSpec(spec);
   checkNewShardName(name);
@@ -340,7 +338,14 @@ export function checkNotInKeyspace(db: MasterStateView, shardId: number, isUnava
   throw new OpError("DL_ERR_REJECTED", `${what}: delete the keyspace with its shards instead`);
 }
 
-function keyspaceOf({ view }: LeadingMasterState, name: string): KeyspaceRecord {
+export function checkKeyspaceNameLength(name: string): void {
+  if (name === "" || name.length > NAME_MAX) {
+    throw invalidArgument(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+  }
+}
+
+/** Throws DL_ERR_KEYSPACE_NOT_FOUND if there is no such keyspace. */
+export function keyspaceOf({ view }: Pick<LeadingMasterState, "view">, name: string): KeyspaceRecord {
   const record = view.db.keyspaces.get(name);
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   return record;

@@ -36,12 +36,8 @@ import { keyspaceShardStateWithReason } from "../views/shard-views.js";
 import { formatAuditReason } from "./audit.js";
 import { checkNewShardName, checkShardSpec, hostChooser } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
+import { checkKeyspaceNameLength, keyspaceOf } from "./keyspaces.js";
 
-/**
- * Maximum length of a keyspace's name. The limit leaves space for a suffix, because each shard's name is the keyspace's
- * name plus a suffix.
- */
-const NAME_MAX = 120;
 const SOURCE_MAX = 256;
 
 /**
@@ -118,9 +114,7 @@ function rangesOf({ shards, firstSlots, isKeyspace }: CopyRequest) {
 }
 
 function checkName(name: string): void {
-  if (name === "" || name.length > NAME_MAX) {
-    throw invalidArgument(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
-  }
+  checkKeyspaceNameLength(name);
   checkShardSpec({ name, voters: 1, nonVotings: 0, witnesses: 0, placement: [] });
   checkNewShardName(name);
 }
@@ -211,9 +205,8 @@ function shown(db: MasterStateView, leading: LeadingMasterState, { shardId, boot
  */
 export async function resumeRestoredKeyspace({ env, master, view }: AdminContext, request: Received.ResumeCopyRequest) {
   const { name, promoteAs } = request;
-  const { keyspaces, shards } = view.db;
-  const record = keyspaces.get(name);
-  if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
+  const { shards } = view.db;
+  const record = keyspaceOf({ view }, name);
   const state = keyspaceRestoreStateOf(record, shards);
   // An ordinary keyspace cannot be promoted. It may be resumed, however, because `keyspace create --existing` can build
   // an ordinary keyspace from restored shards whose alarms and messages are still paused.

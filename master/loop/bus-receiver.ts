@@ -17,6 +17,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX, PEER_FEATURE_LEVEL_MIN } from "../../shared/types/features.js";
+import type { FencingToken } from "../../shared/types/fencing-token.js";
 import type { NodeHostInfo, ReportReply } from "../../shared/types/host-report.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { PresenceQuery, RegistryView } from "../../shared/types/registry.js";
@@ -52,7 +53,7 @@ export interface BusReceiverOptions {
   readonly outages: Pick<OutageEvidence, "onReport">;
   readonly dispatcher: RequestDispatcher;
   /** Returns this master's term and lineage while it leads an initialised deployment; otherwise undefined. */
-  readonly leading: () => { readonly term: number; readonly lineage: number } | undefined;
+  readonly leading: () => FencingToken | undefined;
   /** Returns the page of the registry after a shard id, or the answer to a query. */
   readonly registry: (wanted: ShardId | PresenceQuery) => RegistryView;
   readonly clock: DeploymentClock;

@@ -9,6 +9,7 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
+import type { FencingToken } from "../../shared/types/fencing-token.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { MasterCommand } from "../db/index.js";
 import { type FailureDetector, type ReportStore, registeredHosts } from "../detect/index.js";
@@ -31,7 +32,7 @@ import {
 import { EventLog } from "./event-log.js";
 import { InitialReportPhase } from "./initial-report-phase.js";
 import { LeaderEvents } from "./leader-events.js";
-import { type LeaderFencingToken, LeadershipVerifier } from "./leadership-verifier.js";
+import { LeadershipVerifier } from "./leadership-verifier.js";
 import type { RequestDispatcher } from "./request-dispatcher.js";
 import { RequestedLeaders } from "./requested-leaders.js";
 import type { SplitBrainGuard } from "./split-brain-guard.js";
@@ -151,7 +152,7 @@ export class LeaderLoop {
    * The fencing token (term and lineage) of this master's leadership; undefined while it may not act as the leader. See
    * `LeadershipVerifier`.
    */
-  get fence(): LeaderFencingToken | undefined {
+  get fence(): FencingToken | undefined {
     return this.#leadershipProof.fence;
   }
 

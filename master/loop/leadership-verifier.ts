@@ -8,14 +8,9 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
+import type { FencingToken } from "../../shared/types/fencing-token.js";
 import type { FailureDetector } from "../detect/index.js";
 import type { MasterStore } from "../members/index.js";
-
-/** The fencing token of a leading master: the term and the lineage of shard 0 in which it leads. */
-export interface LeaderFencingToken {
-  readonly term: number;
-  readonly lineage: number;
-}
 
 export interface LeadershipVerifierOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
@@ -31,7 +26,7 @@ const PROOF_INTERVAL_MS = 200;
 export class LeadershipVerifier {
   readonly #options: LeadershipVerifierOptions;
   #timer: TimerHandle | undefined;
-  #taken: LeaderFencingToken | undefined;
+  #taken: FencingToken | undefined;
   /**
    * How many stalls ("gaps") the failure detector had counted at the last confirmation of the leadership. If the
    * detector's count has changed since then, the leadership must be confirmed again before this master acts.
@@ -44,7 +39,7 @@ export class LeadershipVerifier {
   }
 
   /** Term and lineage of the last leadership that this master took over, even if that leadership has ended. */
-  get taken(): LeaderFencingToken | undefined {
+  get taken(): FencingToken | undefined {
     return this.#taken;
   }
 
@@ -52,7 +47,7 @@ export class LeadershipVerifier {
    * The term and lineage under which this master may act. Undefined while it does not lead, or is not sure that it
    * does.
    */
-  get fence(): LeaderFencingToken | undefined {
+  get fence(): FencingToken | undefined {
     const { store, detector, env } = this.#options;
     const { leading, term } = store.leadership();
     if (!leading || this.#taken?.term !== term) return undefined;

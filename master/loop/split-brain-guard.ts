@@ -23,6 +23,7 @@ import {
 } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
+import { type FencingToken, isNewerToken } from "../../shared/types/fencing-token.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { decodeDiscoverReply, encodeDiscoverRequest } from "../../shared/wire/index.js";
 import type { MasterStateView } from "../db/index.js";
@@ -38,11 +39,6 @@ export interface SplitBrainGuardOptions {
   readonly listenMs: number;
   /** Set if the only master has moved to another address; see `MasterOptions.move`. */
   readonly move?: MasterAddressMove | undefined;
-}
-
-interface Fence {
-  readonly lineage: number;
-  readonly term: number;
 }
 
 /** Masters and hosts that are connected to NATS answer within this time. */
@@ -117,7 +113,7 @@ export class SplitBrainGuard {
   }
 
   /** Returns why the masters must only observe, or "" if they may act. `own` is this leader's lineage and term. */
-  whyObserveOnly(db: MasterStateView, own: Fence): string {
+  whyObserveOnly(db: MasterStateView, own: FencingToken): string {
     // These masters have sent requests only to registered hosts. So if an unregistered host reports that it has obeyed
     // masters, those must have been other masters.
     if (this.isListening) this.#lateRefusal ||= this.#objection((hostId) => !db.hosts.has(hostId));
@@ -129,7 +125,7 @@ export class SplitBrainGuard {
       return `shard 0 was rebuilt (lineage ${own.lineage}): review it, then run drumline master recover --confirm`;
     }
     const heard = this.#highestObeyed(() => true);
-    if (heard === undefined || !isAbove(heard.fence, own)) return "";
+    if (heard === undefined || !isNewerToken(heard.fence, own)) return "";
     const ours = `these lead as ${fenceText(own)}`;
     return `host ${heard.hostId} has obeyed higher masters (${fenceText(heard.fence)}), ${ours}; ${RECOVER}`;
   }
@@ -158,29 +154,27 @@ export class SplitBrainGuard {
     return env.now();
   }
 
-  #highestObeyed(counts: (hostId: string) => boolean): { readonly hostId: string; readonly fence: Fence } | undefined {
-    let highest: { readonly hostId: string; readonly fence: Fence } | undefined;
+  #highestObeyed(
+    counts: (hostId: string) => boolean,
+  ): { readonly hostId: string; readonly fence: FencingToken } | undefined {
+    let highest: { readonly hostId: string; readonly fence: FencingToken } | undefined;
     for (const {
       hostId,
       highestMasterLineage: lineage,
       highestMasterTerm: term,
     } of this.#options.reports.obeyedFences()) {
       const fence = { lineage, term };
-      if (isAbove(fence, highest?.fence ?? NOBODY) && counts(hostId)) highest = { hostId, fence };
+      if (isNewerToken(fence, highest?.fence ?? NOBODY) && counts(hostId)) highest = { hostId, fence };
     }
     return highest;
   }
 }
 
-const NOBODY: Fence = { lineage: 0, term: 0 };
+const NOBODY: FencingToken = { lineage: 0, term: 0 };
 const MOVED = "the only master has moved to its new address, and resumes automatically in a moment";
 const JOIN = "stop this one, or let them add it: drumline master add";
 const RECOVER = "if those masters are lost: drumline master recover";
 
-function isAbove(a: Fence, b: Fence): boolean {
-  return a.lineage > b.lineage || (a.lineage === b.lineage && a.term > b.term);
-}
-
-function fenceText({ lineage, term }: Fence): string {
+function fenceText({ lineage, term }: FencingToken): string {
   return `lineage ${lineage}, term ${term}`;
 }

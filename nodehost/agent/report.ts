@@ -4,6 +4,7 @@ import type { Env } from "../../shared/env/env.js";
 import { parseReservation } from "../../shared/input/reservation.js";
 import type { TimeSlicer } from "../../shared/scheduling/time-slicer.js";
 import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
+import type { FencingToken } from "../../shared/types/fencing-token.js";
 import type { HostLoad, NodeHostInfo } from "../../shared/types/host-report.js";
 import { HOST_REQUEST_PROTOCOL_LEVEL } from "../../shared/types/host-request.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
@@ -75,7 +76,7 @@ export interface HostReportContext {
   /** Omits the state hashes of the replicas (see ShardInfoOptions). The masters do not use the hashes in reports. */
   readonly skipStateHash?: boolean;
   /** The highest lineage and term of any master whose request this host has accepted. */
-  readonly highestMaster?: { readonly lineage: number; readonly term: number };
+  readonly highestMaster?: FencingToken;
 }
 
 /** Creates the complete report of a host, for masters and for the gRPC API. */

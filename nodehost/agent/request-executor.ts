@@ -11,6 +11,7 @@ import type { Env } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, hasErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { parseFields } from "../../shared/input/fields.js";
+import { type FencingToken, isNewerToken } from "../../shared/types/fencing-token.js";
 import type { HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/host-request.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { ClusterInfo } from "../../shared/types/replica-report.js";
@@ -26,14 +27,6 @@ import { createSplitChildReplicas, runSplitPhaseRequest } from "./split-requests
 const REMEMBERED_RESULTS = 4096;
 const STEP = { timeoutMs: 5_000 };
 const FILE = "fence.json";
-
-/**
- * The lineage and term of a master. A host stores the highest pair, in order to refuse requests of outdated masters.
- */
-export interface MasterFencingToken {
-  readonly lineage: number;
-  readonly term: number;
-}
 
 /** The dependencies of a `RequestExecutor`. */
 export interface RequestExecutorOptions {
@@ -55,9 +48,9 @@ export class RequestExecutor {
   readonly #running = new Map<string, Promise<HostResult>>();
   readonly #shards = new Map<ShardId, Promise<unknown>>();
   /** The highest (lineage, term) of any master's request. */
-  #fence: MasterFencingToken = { lineage: 0, term: 0 };
+  #fence: FencingToken = { lineage: 0, term: 0 };
   /** The highest (lineage, term) that is stored durably. */
-  #durableFence: MasterFencingToken = { lineage: 0, term: 0 };
+  #durableFence: FencingToken = { lineage: 0, term: 0 };
   #fenceWrite: Promise<void> = Promise.resolve();
 
   constructor(options: RequestExecutorOptions) {
@@ -78,7 +71,7 @@ export class RequestExecutor {
   }
 
   /** The highest (lineage of shard 0, term) among the masters whose requests this host has accepted. */
-  get highestMaster(): MasterFencingToken {
+  get highestMaster(): FencingToken {
     return this.#fence;
   }
 
@@ -144,10 +137,10 @@ export class RequestExecutor {
       refuse(`the request is for another start of this host, ${fence.incarnation}`);
     if (env.now() - receivedMs > fence.ttlMs) refuse(`the request expired after ${fence.ttlMs} ms`);
     const master = { lineage: fence.masterLineage, term: fence.masterTerm };
-    if (isNewer(this.#fence, master))
+    if (isNewerToken(this.#fence, master))
       refuse(`the request has master term ${master.term}, but this host has seen term ${this.#fence.term}`);
     this.#fence = master;
-    if (isNewer(master, this.#durableFence)) {
+    if (isNewerToken(master, this.#durableFence)) {
       this.#fenceWrite = this.#fenceWrite.then(
         () => this.#saveFence(),
         () => this.#saveFence(),
@@ -159,7 +152,7 @@ export class RequestExecutor {
   async #saveFence(): Promise<void> {
     const { files, dataDir } = this.#options;
     const fence = this.#fence;
-    if (!isNewer(fence, this.#durableFence)) return;
+    if (!isNewerToken(fence, this.#durableFence)) return;
     await replaceFileDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(fence)}\n`));
     this.#durableFence = fence;
   }
@@ -316,11 +309,7 @@ export class RequestExecutor {
   }
 }
 
-function isNewer(a: MasterFencingToken, b: MasterFencingToken): boolean {
-  return a.lineage > b.lineage || (a.lineage === b.lineage && a.term > b.term);
-}
-
-function readFence(text: string): MasterFencingToken | undefined {
+function readFence(text: string): FencingToken | undefined {
   const { lineage, term } = parseFields(text);
   return isSafeUint(lineage) && isSafeUint(term) ? { lineage, term } : undefined;
 }

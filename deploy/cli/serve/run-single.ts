@@ -4,11 +4,8 @@
  */
 
 import { isObjectApp } from "../../../nodehost/objects.js";
-import type { LoadedConfig } from "../../../shared/config/index.js";
 import { formatHostPort, isLoopback, withPortOf } from "../../../shared/input/host-port.js";
 import { omitUndefined } from "../../../shared/input/omit-undefined.js";
-import type { ObjectStorage } from "../../../shared/types/storage.js";
-import type { ChangeLogSizeSetting } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
 import { formatMainAppArgument, MAIN_KEYSPACE_AND_APP } from "../../server/names.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
@@ -21,7 +18,6 @@ import {
 } from "../../server/settings.js";
 import { checkSingleProcessSettings, type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
 import { quoteForShell } from "../common/escape.js";
-import type { Output } from "../common/output.js";
 import { flagNameOf } from "../flags/flag.js";
 import { loadApps } from "../process/apps.js";
 import { runHostStartHooks } from "../process/host-start.js";
@@ -31,17 +27,7 @@ import { combineErrorHandlers } from "../process/module-errors.js";
 import { detectLoopbackAlias, formatLoopbackWarning } from "../process/own-name.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
-
-/** The module and the checked settings of `drumline serve`, on one machine or on several. */
-interface Serving {
-  readonly output: Output;
-  /** Path of the module of objects. */
-  readonly module: string | undefined;
-  readonly shards: number | "auto" | undefined;
-  readonly storage: ObjectStorage | undefined;
-  readonly changeLog: ChangeLogSizeSetting | undefined;
-  readonly config: LoadedConfig<"serve">;
-}
+import type { ServeArguments } from "./cluster/run-cluster.js";
 
 const USED: ReadonlySet<string> = new Set([
   ...SINGLE_PROCESS_SETTING_KEYS,
@@ -52,7 +38,7 @@ const USED: ReadonlySet<string> = new Set([
 ]);
 
 /** Runs until the process is told to stop, and then exits. */
-export async function runSingle(serving: Serving): Promise<never> {
+export async function runSingle(serving: ServeArguments): Promise<never> {
   const { output, module, shards, storage, changeLog, config } = serving;
   const { values } = config;
   const logger = createProcessLogger(output, values.logLevel);
@@ -103,14 +89,14 @@ export async function runSingle(serving: Serving): Promise<never> {
  * Returns the warning that a new deployment is being created. A deployment can be created by mistake: if a cluster's
  * machine is started without its settings, the machine creates a separate deployment, and accepts clients' writes.
  */
-function foundingText({ data, host }: Serving["config"]["values"]): string {
+function foundingText({ data, host }: ServeArguments["config"]["values"]): string {
   const what = `FOUNDING A NEW DEPLOYMENT of one process on ${host}, because ${data} is empty and no setting names masters`;
   const next = `stop it, remove ${data}, put drumline.yaml in place and start it again`;
   return `${what}. It shares no data with any other machine. If ${host} is to be one machine of several, ${next}`;
 }
 
 function warningsOf(
-  { config: { origins, warnings }, shards, storage, changeLog }: Serving,
+  { config: { origins, warnings }, shards, storage, changeLog }: ServeArguments,
   hasMain: boolean,
 ): string[] {
   const unused = Object.entries(origins).filter(([key, origin]) => origin !== "default" && !USED.has(key));
@@ -123,7 +109,7 @@ function warningsOf(
 }
 
 function tell(
-  { output, config }: Serving,
+  { output, config }: ServeArguments,
   { addresses, deploymentId, hostId }: SingleProcessDeployment,
   hasMain: boolean,
   loopbackAlias: string | undefined,

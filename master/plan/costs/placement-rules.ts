@@ -71,14 +71,14 @@ interface Parsed {
 }
 
 export function parsePlacementRules(texts: readonly string[]): Parsed {
-  const rules = {
-    vary: [] as VaryRule[],
-    voters: [] as HostFilter[],
-    members: undefined as number | undefined,
-    groups: [] as NonVoterGroupRule[],
-    cover: [] as (readonly HostFilter[])[],
-    leader: undefined as readonly HostFilter[] | undefined,
-    balance: "on" as BalanceRule,
+  const rules: Building = {
+    vary: [],
+    voters: [],
+    members: undefined,
+    groups: [],
+    cover: [],
+    leader: undefined,
+    balance: "on",
   };
   const problems: string[] = [];
   for (const text of texts) {

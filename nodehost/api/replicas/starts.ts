@@ -9,7 +9,7 @@ import { formatForMessage } from "../../../shared/input/arguments.js";
 import { isObject } from "../../../shared/kinds.js";
 import { backoffMs } from "../../../shared/retries/backoff.js";
 import { errorLogFields } from "../../../shared/text/thrown.js";
-import type { Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { Index } from "../../../shared/types/ids.js";
 import {
   completeReplicaConfig,
   type Engine,
@@ -18,7 +18,7 @@ import {
   type ReplicaStartSpec,
   toUserConfig,
 } from "../../engine/index.js";
-import type { LogDb } from "../../logdb/port.js";
+import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import {
   type App,
   type ConcurrentStateMachineFactory,
@@ -247,7 +247,7 @@ async function tryStart(engine: Engine, spec: ReplicaStartSpec, again: Again): P
   }
 }
 
-function nameOf({ shardId, replicaId }: Replica): { readonly shardId: ShardId; readonly replicaId: ReplicaId } {
+function nameOf({ shardId, replicaId }: Replica): ReplicaKey {
   return { shardId, replicaId };
 }
 
@@ -257,7 +257,7 @@ function nameOf({ shardId, replicaId }: Replica): { readonly shardId: ShardId; r
  */
 export function readStoredStartSpec(
   logDb: LogDb,
-  key: { readonly shardId: ShardId; readonly replicaId: ReplicaId },
+  key: ReplicaKey,
   apps: ReadonlyMap<string, App>,
 ): MachineSpec & { readonly config: ReplicaConfig } {
   const { shardId, replicaId } = key;

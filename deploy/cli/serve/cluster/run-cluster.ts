@@ -34,8 +34,8 @@ import { formatFaultTolerance } from "./progress.js";
 
 const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
 
-/** The arguments of `serve` on one machine of a cluster, that is, when the setting `masters` is given. */
-export interface ClusterServeOptions {
+/** The module and the checked settings of `drumline serve`, on one machine or on several. */
+export interface ServeArguments {
   readonly output: Output;
   /** Path of the module of objects. */
   readonly module: string | undefined;
@@ -45,7 +45,7 @@ export interface ClusterServeOptions {
   readonly config: LoadedConfig<"serve">;
 }
 
-interface Machine extends ClusterServeOptions {
+interface Machine extends ServeArguments {
   readonly settings: MachineSettings;
   readonly lifecycle: ProcessLifecycle;
   readonly logger: Logger;
@@ -61,7 +61,7 @@ interface Children {
 }
 
 /** Runs `drumline serve` as one machine of a cluster, until the process is told to stop, and then exits. */
-export async function runCluster(serving: ClusterServeOptions): Promise<never> {
+export async function runCluster(serving: ServeArguments): Promise<never> {
   const { output, config: given } = serving;
   const { data, logLevel, shutdownTimeout } = given.values;
   const logger = createProcessLogger(output, logLevel);
