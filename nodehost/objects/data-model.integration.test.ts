@@ -1,7 +1,7 @@
 /** Random programs on states, collections and indexes give the same results as plain Maps and arrays. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { exportShard } from "../../shared/client/objects/transfer.js";
+import { exportShards } from "../../shared/client/objects/transfer.js";
 import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
 import { ObjectHosts, SHARDS } from "../../test/kit/object-hosts.js";
@@ -125,7 +125,7 @@ test("a shard agrees with the model through releases and rollbacks, and so does 
       assert.deepEqual(shards.machine().data.rowCounts(), model.counts());
       if (model.refused() > 0) continue;
       const copy = new TestObjects(shards.definitions);
-      await copy.import(await all(exportShard((...call) => shards.operate(...call), 1, undefined)));
+      await copy.import(await all(exportShards((...call) => shards.operate(...call), [1], undefined)));
       await model.checkAll(subjectOf(copy));
     }
   }

@@ -52,17 +52,13 @@ export class PendingPromises<V> {
     });
   }
 
-  /** Resolves the promise that waits for `key`. Returns false if there is none. */
-  settle(key: string, value: V): boolean {
-    const wait = this.#take(key);
-    wait?.resolve(value);
-    return wait !== undefined;
+  /** Resolves the promise that waits for `key`, if there is one. */
+  settle(key: string, value: V): void {
+    this.#take(key)?.resolve(value);
   }
 
-  fail(key: string, error: Error): boolean {
-    const wait = this.#take(key);
-    wait?.reject(error);
-    return wait !== undefined;
+  fail(key: string, error: Error): void {
+    this.#take(key)?.reject(error);
   }
 
   settleAll(value: V): void {

@@ -145,10 +145,6 @@ export const SIGNAL = rule(
   (value) => typeof (value as Partial<AbortSignal> | null)?.addEventListener === "function",
 );
 export const STRINGS = listOf(STRING, "an array of strings");
-export const LABELS = rule(
-  "an object with string values",
-  (value) => isRecord(value) && Object.values(value).every(STRING.accepts),
-);
 
 /** The rules for the options that every asynchronous call accepts. */
 export const CALL_RULES = { timeoutMs: NUMBER, signal: SIGNAL } as const;

@@ -148,9 +148,9 @@ export function emptyRunCounts(): RunCounts {
   };
 }
 
-/** Adds `more`, multiplied by `weight`, to `sum`. */
-export function addRunCounts(sum: RunCounts, more: RunCounts, weight = 1): void {
+/** Adds `more` to `sum`. */
+export function addRunCounts(sum: RunCounts, more: RunCounts): void {
   for (const name of ["outcomes", "durations"] as const) {
-    for (const [at, count] of sum[name].entries()) sum[name][at] = count + weight * (more[name][at] ?? 0);
+    for (const [at, count] of sum[name].entries()) sum[name][at] = count + (more[name][at] ?? 0);
   }
 }

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { format, inspect, types } from "node:util";
 import { runInNewContext } from "node:vm";
 import { z } from "zod";
-import { type CallShardOperation, exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
+import { type CallShardOperation, exportShards, importRecords } from "../../../shared/client/objects/transfer.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import {
@@ -307,7 +307,7 @@ test("export and import keep dictionaries and holes", async () => {
   const shards = new ObjectShards([Words]);
   const operate: CallShardOperation = shards.operate.bind(shards);
   await importRecords([{ type: "words", key: "a", state }], importTargetOf(operate));
-  const { value } = await exportShard(operate, 1, "words").next();
+  const { value } = await exportShards(operate, [1], "words").next();
   assert.deepEqual(value, { type: "words", key: "a", version: 1, state, deleted: ["[]"] });
   assert.deepEqual(await shards.call("a", "kinds"), [false, false]);
 });

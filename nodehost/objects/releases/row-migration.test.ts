@@ -1,7 +1,7 @@
 /** Rows and states that an older version wrote meet new code: in commands, `follow`, exports, imports and backups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard } from "../../../shared/client/objects/transfer.js";
+import { exportShards } from "../../../shared/client/objects/transfer.js";
 import type { CallShardOperation } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -96,7 +96,7 @@ for (const times of [1, 4_000]) {
       yield* chunks;
     }
     const stored = (await all(readSnapshotObjects(payload, await readSnapshotInventory(payload())))).flat();
-    for (const records of [await all(exportShard(operateOf(shards), 1, undefined)), stored]) {
+    for (const records of [await all(exportShards(operateOf(shards), [1], undefined)), stored]) {
       assert.equal(records.length > 1, times > 1, "a large collection has records of its own");
       const copy = new TestObjects([userOf(4)]);
       await copy.import(records);

@@ -1,7 +1,7 @@
 /** A release adds a field to `initial`: which stored objects get it, and which do not. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
+import { exportShards, importRecords } from "../../../shared/client/objects/transfer.js";
 import { defineObject, type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
@@ -284,7 +284,7 @@ test("a nested field is filled in at any depth, unless a command has deleted it 
   assert.deepEqual(await limitsIn(shards), expected);
   await deploy(shards, Shallow);
   for (const key of keys) await shards.call(key, "set", ["balance", 9]);
-  const exported = await all(exportShard(shards.operate.bind(shards), 1, undefined));
+  const exported = await all(exportShards(shards.operate.bind(shards), [1], undefined));
   const fresh = new ObjectShards([Deep]);
   await importRecords(exported, importTargetOf(fresh.operate.bind(fresh)));
   await deploy(shards, Deep);
@@ -427,7 +427,7 @@ test("a new keyspace with newer code fills in the fields that were added after a
   const chunks = await source.snapshot();
   const inventory = await readSnapshotInventory(streamOf(chunks));
   const backedUp = (await all(readSnapshotObjects(() => streamOf(chunks), inventory))).flat();
-  const exported = await all(exportShard(source.operate.bind(source), 1, undefined));
+  const exported = await all(exportShards(source.operate.bind(source), [1], undefined));
   assert.deepEqual(backedUp, exported);
   const Migrated = accountOf(() => ({ balance: 0, limit: 100 }), { version: 2, migrate: { 2: (old: State) => old } });
   for (const definition of [Limited, Migrated]) {
@@ -442,7 +442,7 @@ test("a field stays deleted when its object is imported into a keyspace that has
   const source = new ObjectShards([Limited]);
   await source.call("moved", "drop", ["limit"]);
   const target = await released(Limited);
-  const records = await all(exportShard(source.operate.bind(source), 1, undefined));
+  const records = await all(exportShards(source.operate.bind(source), [1], undefined));
   await importRecords(records, importTargetOf(target.operate.bind(target)));
   assert.deepEqual(await target.call("moved", "all"), { balance: 0 });
 });

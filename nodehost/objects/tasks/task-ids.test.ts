@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
+import { exportShards, importRecords } from "../../../shared/client/objects/transfer.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { importTargetOf } from "../../../test/kit/import-target.js";
@@ -65,7 +65,7 @@ const WAYS = { bill: 1, twice: 2, monthly: 3, alarm: 3, tell: 2, question: 2, ch
 
 async function exported(shards: ObjectShards): Promise<ObjectRecord[]> {
   const records: ObjectRecord[] = [];
-  for await (const record of exportShard(shards.operate.bind(shards) as CallShardOperation, 1, undefined))
+  for await (const record of exportShards(shards.operate.bind(shards) as CallShardOperation, [1], undefined))
     records.push(record);
   return records;
 }

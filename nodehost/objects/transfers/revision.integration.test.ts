@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exportShard, withRevisionsInExports } from "../../../shared/client/objects/transfer.js";
+import { exportShards, withRevisionsInExports } from "../../../shared/client/objects/transfer.js";
 import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
@@ -90,7 +90,7 @@ test("a page that is sent again says what became of its object, even if a comman
     const shards = new ObjectShards([Account]);
     await shards.call("a", "add", [1]);
     const [{ revision = "" } = {}] = await all(
-      exportShard(withRevisionsInExports(shards.operate.bind(shards)), 1, undefined),
+      exportShards(withRevisionsInExports(shards.operate.bind(shards)), [1], undefined),
     );
     const records = [{ type: "account", key: "a", state: encodeValue({ n: 100 }, "state"), ifRevision: revision }];
     const id = { client: "importer", number: 1, confirmed: 0, latestMs: shards.now + 60_000 };

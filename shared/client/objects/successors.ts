@@ -3,7 +3,6 @@
  * split shard rejects the request, and its successors, the child shards that now have its slots, take over. They
  * inherit its keys, rows and task ids, so a paging position in the parent is valid in each successor.
  */
-import { hasErrorReason } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import type { InFlightPageWindow } from "./page-window.js";
 
@@ -16,11 +15,6 @@ export type SplitSuccessorFinder = (shardId: ShardId, error: unknown) => Promise
 
 /** The `SplitSuccessorFinder` function for shards that are never split. It always rethrows the error. */
 export const NEVER_SPLIT_SUCCESSOR_FINDER: SplitSuccessorFinder = (_, error) => Promise.reject(error);
-
-/** True if the error says that the shard rejected a request because the shard was split. */
-export function isShardSplitError(error: unknown): boolean {
-  return hasErrorReason(error, "wasSplit");
-}
 
 /**
  * Calls `ask` for all these shards concurrently. If a shard turns out to be split, its child shards are asked instead.

@@ -12,7 +12,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { isOpError } from "../../errors.js";
 import type { CallShardOperation, ObjectRecord } from "../../objects/operations.js";
 import { DuplicateDetector } from "./duplicate-detector.js";
-import { exportShard, type ImportOptions, importRecords } from "./transfer.js";
+import { exportShards, type ImportOptions, importRecords } from "./transfer.js";
 
 const Room = defineObject("room", {
   initial: () => ({ title: "" }),
@@ -55,7 +55,7 @@ function open(definition: ObjectDefinition = Room) {
       ...options,
     });
   };
-  return { shards, warnings, load, dump: () => all(exportShard(operate, 1, undefined)) };
+  return { shards, warnings, load, dump: () => all(exportShards(operate, [1], undefined)) };
 }
 
 async function fromBackup(shards: ObjectShards, memoryBytes?: number): Promise<ObjectRecord[]> {

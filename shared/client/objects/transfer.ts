@@ -197,14 +197,6 @@ function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
   };
 }
 
-export function exportShard(
-  operate: CallShardOperation,
-  shardId: ShardId,
-  only: string | undefined,
-): AsyncGenerator<ObjectRecord> {
-  return exportShards(operate, [shardId], only);
-}
-
 /** States may use data as the names of their fields. Beyond this many names, a host checks every record. */
 const FIELD_KINDS_MAX = 1000;
 

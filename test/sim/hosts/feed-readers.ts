@@ -18,10 +18,9 @@ import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/feed/feed-page-build
 import { decodeFeedPosition } from "../../../nodehost/objects/feed/feed-position.js";
 import { decodeFeedCursor } from "../../../shared/client/objects/feed-cursor.js";
 import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
-import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
-import { isOpError } from "../../../shared/errors.js";
+import { hasErrorReason, isOpError } from "../../../shared/errors.js";
 import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { all } from "../../kit/data-model.js";
@@ -81,7 +80,7 @@ export class FeedReaders {
     const remove = { action: "remove", type: "shelf", key, dryRun: false } as const;
     if (drawn < 2)
       await this.#import(drawn === 0 ? key : undefined).catch((error: unknown) =>
-        assert.ok(isShardSplitError(error), String(error)),
+        assert.ok(hasErrorReason(error, "wasSplit"), String(error)),
       );
     else if (drawn === 2) await objects.operate(shardIn(this.#registry.ranges, key), "amend", remove);
     // Two commands of one turn can remove an object and make it again in one outcome.
@@ -234,7 +233,7 @@ export class FeedReaders {
         watch: (...args) => registry.watch(...args),
       },
       async successors(_, error) {
-        if (!isShardSplitError(error)) throw error;
+        if (!hasErrorReason(error, "wasSplit")) throw error;
         ranges = registry.ranges;
         return [];
       },

@@ -15,9 +15,8 @@ import {
   OPEN_ASK_COUNT_ROW_PREFIX,
 } from "../../../nodehost/objects/state/stores/import-rows.js";
 import { IMPORT_HELD_TIMER_ROW_PREFIX } from "../../../nodehost/objects/state/stores/timer-rows.js";
-import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { type Env, pause } from "../../../shared/env/env.js";
-import { isOpError } from "../../../shared/errors.js";
+import { hasErrorReason, isOpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { all } from "../../kit/data-model.js";
@@ -163,7 +162,7 @@ export class ImportClients {
       shardOf: async (key) => shardIn(ranges(), key),
       successors: async (shardId, error) => {
         const parent = this.#ranges.get(shardId);
-        if (!isShardSplitError(error) || parent === undefined) throw error;
+        if (!hasErrorReason(error, "wasSplit") || parent === undefined) throw error;
         const children = ranges().filter(
           ({ firstSlot }) => parent.firstSlot <= firstSlot && firstSlot <= parent.lastSlot,
         );

@@ -17,10 +17,9 @@ import { typeAndIndexVersionsOf } from "../../../nodehost/objects/releases/decla
 import { encodeValue, type ObjectAnswer, type ObjectCall, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { type FeedKeyspaceAccess, FeedReader } from "../../../shared/client/objects/feed-reader.js";
-import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
 import { pause, type Random } from "../../../shared/env/env.js";
-import { isOpError } from "../../../shared/errors.js";
+import { hasErrorReason, isOpError } from "../../../shared/errors.js";
 import { type FindRequest, findAcrossShards, type RetrySchedule } from "../../../shared/objects/find.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { createShardOperationCaller } from "../../../shared/objects/operations.js";
@@ -362,7 +361,7 @@ class Run {
     return {
       route: { call: (call) => this.#send(call), watch: (...args) => registry.watch(...args) },
       async successors(_, error) {
-        if (!isShardSplitError(error)) throw error;
+        if (!hasErrorReason(error, "wasSplit")) throw error;
         return [];
       },
       closed: this.#closed.signal,
