@@ -60,7 +60,8 @@ spec:
   serviceName: drumline-nodehost
   # Pods start together, because they need each other for a quorum.
   podManagementPolicy: Parallel
-  # A rolling update of parallel pods may stop one while another is down. docs/operate/upgrading.md has a safe loop.
+  # Without the feature gate MaxUnavailableStatefulSet, a rolling update of parallel pods may stop one while another is
+  # down. docs/operate/upgrading.md has a safe loop.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-nodehost }

@@ -1,6 +1,6 @@
 /**
  * Closes client sessions that were not used for `sessionTimeoutMs`. Every replica measures the ages of its sessions, so
- * the ages survive a change of leader.
+ * the ages survive a change of leader. They are not stored, so a restarted replica counts them from zero.
  *
  * To close a session, the leader proposes the entry with which the client itself would close it. Expiry changes
  * replicated state only through that closing entry. So if one of the session's proposals races with the closing entry,

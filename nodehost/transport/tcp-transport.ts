@@ -25,7 +25,7 @@ import type { TransportTls } from "./tls-link.js";
 
 /**
  * The longest time that a message with `mayWait` is held back, so that it can share a write with the next message to
- * the same peer.
+ * the same peer. Followers may learn of a commit this much later, which delays their watches and stale reads.
  */
 export const MESSAGE_BATCH_DELAY_MAX_MS = 5;
 

@@ -9,6 +9,7 @@ import { LogRateLimiter } from "../env/log-rate-limiter.js";
 export const SLOW_CALL_RUN_TIME_MS = 200;
 /** A call is also slow if waiting, running and committing take this long together. */
 const SLOW_TOTAL_MS = 1_000;
+/** The period of the rate limit, within which each method may log `LOG_LINES_PER_PERIOD` lines. */
 const PERIOD_MS = 60_000;
 
 /** The fields of the log line about a slow call: what was called, and how long it waited, ran and took to commit. */
