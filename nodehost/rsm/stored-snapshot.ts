@@ -89,7 +89,9 @@ export class StoredSnapshot {
   async *load(onSessions: (sessions: Uint8Array) => void): AsyncGenerator<Uint8Array> {
     const parser = this.#parser({ onHeader: () => {}, onSessions });
     const step = LIMITS.snapshotChunkBytes;
-    for await (const chunk of this.#chunks(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : step)) {
+    // The parser copies what it is fed, so all reads can share one buffer.
+    const buffer = new Uint8Array(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : step);
+    for await (const chunk of this.#chunks(buffer)) {
       for (let at = 0; at < chunk.length; at += step) yield* parser.feed(chunk.subarray(at, at + step));
     }
     parser.end();
@@ -171,9 +173,9 @@ export class StoredSnapshot {
     return new SnapshotParser({ crc32, file, code: CODE, onHeader, onSessions: on.onSessions });
   }
 
-  async *#chunks(chunkBytes: number = LIMITS.snapshotChunkBytes): AsyncGenerator<Uint8Array> {
+  async *#chunks(into: number | Uint8Array = LIMITS.snapshotChunkBytes): AsyncGenerator<Uint8Array> {
     try {
-      yield* readChunks(this.#place.files, this.#file, chunkBytes);
+      yield* readChunks(this.#place.files, this.#file, into);
     } catch (error) {
       throw this.#explained(error, this.#file);
     }

@@ -93,15 +93,18 @@ export class WritableSnapshotFile {
   }
 }
 
-/** Reads a file in chunks. Each chunk has a buffer of its own. */
-export async function* readChunks(files: Files, path: string, chunkBytes: number): AsyncGenerator<Uint8Array> {
+/**
+ * Reads a file in chunks. Given a size, each chunk has a buffer of its own. Given a buffer, all chunks are read into it,
+ * so each is valid only until the next one is requested.
+ */
+export async function* readChunks(files: Files, path: string, into: number | Uint8Array): AsyncGenerator<Uint8Array> {
   const handle = await files.open(path, { readOnly: true });
   try {
     for (let position = 0; ;) {
-      const chunk = new Uint8Array(chunkBytes);
+      const chunk = typeof into === "number" ? new Uint8Array(into) : into;
       const count = await handle.read(chunk, position);
       if (count > 0) yield chunk.subarray(0, count);
-      if (count < chunkBytes) return;
+      if (count < chunk.length) return;
       position += count;
     }
   } finally {

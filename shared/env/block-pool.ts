@@ -27,7 +27,7 @@ const SMALL_POOL_BYTES = 16 * 1024 * 1024;
 
 /** `length` bytes of `slab`, from the offset `start` on. Only the pool changes the fields. */
 export class Block {
-  readonly length: number;
+  length: number;
   slab: Uint8Array;
   start = 0;
   /** The block's position among the blocks of its size class. */
@@ -156,6 +156,14 @@ export class BlockPool {
     this.#classOf(length).add(block);
     this.bytes += length;
     return block;
+  }
+
+  /** Changes a block's length in place. Returns false and does nothing if that length needs another size class. */
+  resize(block: Block, length: number): boolean {
+    if (this.#classOf(length) !== this.#classOf(block.length)) return false;
+    this.bytes += length - block.length;
+    block.length = length;
+    return true;
   }
 
   release(block: Block): void {

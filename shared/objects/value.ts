@@ -323,6 +323,16 @@ export class ValueWriter {
     return this;
   }
 
+  /** Like `raw` of `bytes.subarray(from, to)`, without creating that view. */
+  rawRange(bytes: Uint8Array, from: number, to: number): this {
+    this.#reserve(to - from);
+    const [target, shift] = [this.#bytes, this.#length - from];
+    if (to - from > SHORT_COPY) target.copy.call(bytes, target, this.#length, from, to);
+    else for (let i = from; i < to; i++) target[shift + i] = bytes[i] as number;
+    this.#length = shift + to;
+    return this;
+  }
+
   /** Writes bytes without a length prefix. They are given as a string of characters up to U+00FF. */
   rawLatin1(value: string): this {
     this.#reserve(value.length);
@@ -549,7 +559,10 @@ export class ValueReader {
   }
 
   u8(): number {
-    return this.#bytes[this.#take(1)] ?? 0;
+    const byte = this.#bytes[this.#at];
+    if (byte === undefined) throw new MalformedError(`need 1 byte at ${this.#at} of a value`);
+    this.#at += 1;
+    return byte;
   }
 
   varint(): number {
@@ -699,8 +712,11 @@ export class ValueReader {
    * bound for the heap size of the decoded value.
    */
   skipValue(depth = 0): number {
-    const tag = this.u8();
-    if (tag === ValueTag.Text) return MIN_HEAP_BYTES.header + this.#skipText();
+    return this.#skipContent(this.u8(), depth);
+  }
+
+  #skipContent(tag: number, depth: number): number {
+    if (tag === ValueTag.Text) return this.#skipText();
     if (tag === ValueTag.Text16) return MIN_HEAP_BYTES.header + this.blob().length;
     if (tag >= ValueTag.Array && tag <= ValueTag.Dictionary) return this.#skipContainer(tag, depth);
     if (tag === ValueTag.Integer) this.varint();
@@ -721,7 +737,8 @@ export class ValueReader {
   #skipText(): number {
     const start = this.skipBlob();
     const length = this.#at - start;
-    return length > 2 * MIN_HEAP_BYTES.header && isAscii(this.#bytes.subarray(start, this.#at)) ? length : length >> 1;
+    const isLongAscii = length > 2 * MIN_HEAP_BYTES.header && isAscii(this.#bytes.subarray(start, this.#at));
+    return MIN_HEAP_BYTES.header + (isLongAscii ? length : length >> 1);
   }
 
   #skipContainer(tag: number, depth: number): number {
@@ -732,8 +749,11 @@ export class ValueReader {
     for (let left = count; left > 0; left--) {
       if (isRecord) this.#skipKey();
       else if (tag === ValueTag.Map) bytes += this.skipValue(depth + 1);
-      if (tag === ValueTag.Array && this.#bytes[this.#at] === ValueTag.Hole) this.#at += 1;
-      else bytes += this.skipValue(depth + 1);
+      // Strings and integers are most values, and V8 does not inline the recursive call.
+      const partTag = this.u8();
+      if (partTag === ValueTag.Text) bytes += this.#skipText();
+      else if (partTag === ValueTag.Integer) this.varint();
+      else if (partTag !== ValueTag.Hole || tag !== ValueTag.Array) bytes += this.#skipContent(partTag, depth + 1);
     }
     return bytes;
   }

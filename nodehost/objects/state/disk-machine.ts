@@ -36,7 +36,7 @@ import { DiskMirror } from "./disk-mirror.js";
 import { prefetchRecordsForEntries } from "./entry-prefetch.js";
 import { isRetiredBySplit } from "./formats/split.js";
 import {
-  createEncodedObjectReader,
+  EncodedObjectReader,
   createObjectCodec,
   hashOfObject,
   latin1Of,
@@ -381,10 +381,10 @@ export class DiskObjectMachine extends BaseObjectMachine implements OnDiskStateM
 }
 
 function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkSnapshotFrameReaders, "objectFrame" | "row"> {
-  const readObject = createEncodedObjectReader();
+  const reader = new EncodedObjectReader();
   return {
     objectFrame: (bytes, start, end) =>
-      objects.load(readObject(bytes, start, end), hashOfObject(bytes.subarray(start, end))),
+      objects.load(reader.read(bytes, start, end), hashOfObject(bytes.subarray(start, end))),
     row(r) {
       const row = { prefix: r.text(), key: r.text(), value: r.blob() };
       rows.load(row, ROW_CODEC.hash(row.prefix, row.key, latin1Of(row.value)));

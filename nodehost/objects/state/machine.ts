@@ -99,7 +99,7 @@ import {
   type SplitState,
 } from "./formats/split.js";
 import { readChanges } from "./formats/state-changes.js";
-import { createEncodedObjectReader, encodedContentOf, StoredObject } from "./formats/stored-object.js";
+import { EncodedObjectReader, encodedContentOf, StoredObject } from "./formats/stored-object.js";
 import { isEffectOrResult, TaskKind } from "./formats/task.js";
 import { type EventLoopStall, GiveUpCause, readEffectAttemptBatch } from "./formats/task-changes.js";
 import { isPausedAfterRestore, shardLifecycleStateOf } from "./shard-state.js";
@@ -1044,11 +1044,11 @@ export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateM
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
     const { objects, rows } = this.memory;
-    const readObject = createEncodedObjectReader();
+    const object = new EncodedObjectReader();
     await this.recoverInto({ objects, rows }, source, signal, {
       objectFrame(bytes, start, end) {
-        const object = readObject(bytes, start, end);
-        objects.load(object, object.leastHeapBytes);
+        object.read(bytes, start, end);
+        if (!objects.loadRaw(object.prefix, object)) objects.load(object, object.leastHeapBytes);
       },
       row(r) {
         const { prefix, key, value } = readRow(r);

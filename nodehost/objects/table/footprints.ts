@@ -36,6 +36,12 @@ export class Footprints implements MemoryFootprint {
     this.heapBytes += sign * (isPaged ? PAGED_HEAP_BYTES + pagedBytes : ENTRY_HEAP_BYTES + stringBytes);
   }
 
+  /** Adds a key of printable ASCII that is in a page. */
+  addPlainPagedKey(length: number): void {
+    this.encodedBytes += length;
+    this.heapBytes += PAGED_HEAP_BYTES + length;
+  }
+
   /** Counts a value that is stored as a string with one character per byte. */
   addString(length: number, sign: number): void {
     this.encodedBytes += sign * length;

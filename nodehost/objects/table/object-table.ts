@@ -22,7 +22,7 @@ import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
 import { Footprints, type MemoryFootprint } from "./footprints.js";
 import { PackedSortedMap, type PagesView } from "./packed-sorted-map.js";
-import { PageReader } from "./page.js";
+import { hashOfName, nameOfKey, PageReader, type RawEntry } from "./page.js";
 import {
   estimateDecodedHeapBytes,
   latin1Of,
@@ -363,6 +363,21 @@ export class MemoryObjectTable<Value> implements Table<Value> {
     found.addKey(key, found.store(key, bytes, tree));
   }
 
+  /**
+   * A faster `load` for the usual entry of a snapshot: a small value, whose key is printable ASCII and follows the last
+   * loaded key. Returns false and does nothing if the caller must use `load`.
+   */
+  loadRaw(prefix: string, entry: RawEntry): boolean {
+    const [found, length] = [this.#prefixes.get(prefix), entry.end - entry.valueStart];
+    if (found === undefined || found.items.size > 0 || length > SMALL_BYTES || !found.pages.appendRaw(entry))
+      return false;
+    this.#footprints.addPlainPagedKey(entry.valueStart - entry.keyStart);
+    this.#footprints.addString(length, 1);
+    found.count += 1;
+    this.#cache.values += 1;
+    return true;
+  }
+
   /** Frees the buffers of `load`. */
   endLoading(): void {
     for (const { pages } of this.#prefixes.values()) pages.endAppending();
@@ -478,6 +493,8 @@ class PrefixView<Value> {
   readonly #pages: PagesView;
   /** The values that are newer than their entries in the pages. */
   readonly #changed = new Map<string, Value>();
+  /** The hashes of their names. With these, a snapshot needs no string to see that a key is unchanged. */
+  readonly #changedHashes = new Set<number>();
   readonly #unpagedKeys: string[] = [];
   readonly #unpaged: (string | { readonly value: Value })[] = [];
 
@@ -488,7 +505,9 @@ class PrefixView<Value> {
     this.#pages = pages.view();
     for (const [key, item] of items) {
       if (item instanceof Slot && item.isPaged) {
-        if (item.body === undefined) this.#changed.set(key, item.value);
+        if (item.body !== undefined) continue;
+        this.#changed.set(key, item.value);
+        this.#changedHashes.add(hashOfName(nameOfKey(key)));
       } else {
         this.#unpagedKeys.push(key);
         this.#unpaged.push(item instanceof Slot ? (item.body ?? { value: item.value }) : item);
@@ -515,11 +534,17 @@ class PrefixView<Value> {
   }
 
   #writePage(w: ValueWriter, reader: PageReader): void {
-    while (reader.next()) writeEntryFrame(w, { prefix: this.#prefix, key: reader.key, value: this.#valueAt(reader) });
+    while (reader.next()) {
+      const start = w.beginFrame();
+      w.text(this.#prefix);
+      if (this.#changedHashes.has(reader.hash)) w.text(reader.key).raw(this.#valueAt(reader));
+      else reader.writeTo(w);
+      w.endFrame(start);
+    }
   }
 
   #valueAt(reader: PageReader): Uint8Array {
-    const changed = this.#changed.size === 0 ? undefined : this.#changed.get(reader.key);
+    const changed = this.#changedHashes.has(reader.hash) ? this.#changed.get(reader.key) : undefined;
     return changed === undefined ? reader.value() : this.#kind.encode(changed);
   }
 

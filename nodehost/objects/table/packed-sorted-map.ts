@@ -2,8 +2,8 @@
  * A sorted map for small values, outside of V8's heap. It packs many entries into each page (page.ts), which is a block
  * of exactly their size (shared/env/block-pool.ts). A lookup is two binary searches: for the page, and within the page.
  *
- * A value that keeps its length is overwritten in place. Every other change replaces the page with a new one, which is
- * then split if it is too large, or merged with a neighbor if it is small.
+ * A value is overwritten in place if its page keeps its size class. Every other change replaces the page with a new one,
+ * which is then split if it is too large, or merged with a neighbor if it is small.
  *
  * Invariants:
  * - Each page has a lower bound, and holds the keys from there up to the next page's bound. The first bound is "".
@@ -25,14 +25,16 @@ import {
   entryStartOf,
   joinEntries,
   keyAt,
+  moveEntryEnd,
   nameOfKey,
   type Page,
   PageWriter,
+  type RawEntry,
   searchPage,
 } from "./page.js";
 
 /**
- * The maximum size of a page. Larger pages take longer to replace. Smaller ones need more memory, because each has
+ * The maximum size of a page, which is also the end of a size class. Larger pages take longer to replace. Smaller ones need more memory, because each has
  * about 170 bytes of bookkeeping in the heap.
  */
 const PAGE_BYTES = 8 * 1024;
@@ -66,7 +68,7 @@ export class PackedSortedMap {
   readonly #pages = new Map<string, Block>();
   /** The page that `append` is filling. It is not in `#pages` yet. */
   #appended: PageWriter | undefined;
-  /** The highest key that was ever set. */
+  /** The highest key that was ever set. Undefined if there is none, or if it is the last key of `#appended`. */
   #highest: string | undefined;
   /**
    * The result of the last search, cached until a page is replaced. A write first reads the key that it then sets, so
@@ -103,8 +105,13 @@ export class PackedSortedMap {
   set(key: string, value: Uint8Array): void {
     this.#saveForViews(key);
     const found = this.#find(key);
-    const { name, page, valueAt, valueLength } = found;
-    if (page !== undefined && valueLength === value.length) {
+    const { name, page, index, valueAt, valueLength } = found;
+    const growth = value.length - (valueLength ?? 0);
+    if (page !== undefined && valueLength !== undefined && this.#pool.resize(page, page.length + growth)) {
+      if (growth !== 0) {
+        moveEntryEnd(page, index, growth);
+        this.#found = undefined;
+      }
       page.slab.set(value, page.start + valueAt);
       return;
     }
@@ -124,6 +131,7 @@ export class PackedSortedMap {
    * than every key that was ever set.
    */
   append(key: string, value: Uint8Array): boolean {
+    this.#highest ??= this.#appended?.lastKey();
     if (this.#highest !== undefined && key <= this.#highest) return false;
     this.#saveForViews(key);
     const name = nameOfKey(key);
@@ -134,10 +142,22 @@ export class PackedSortedMap {
     return true;
   }
 
+  /**
+   * Like `append`, but faster still. It only continues the page that `append` has begun, and only with a key of
+   * printable ASCII. Otherwise it returns false and does nothing.
+   */
+  appendRaw(entry: RawEntry): boolean {
+    const isSmall = entry.end - entry.keyStart + ENTRY_OVERHEAD_BYTES <= ENTRY_BYTES_MAX;
+    if (!isSmall || this.#views.length > 0 || this.#appended?.addRaw(entry) !== true) return false;
+    this.#highest = undefined;
+    return true;
+  }
+
   /** Stores the page that `append` is filling, and frees its buffer. The methods that need the page call this. */
   endAppending(): void {
-    const page = this.#appended?.finish();
-    if (page === undefined) return;
+    if (this.#appended === undefined) return;
+    this.#highest ??= this.#appended.lastKey();
+    const page = this.#appended.finish();
     this.#appended = undefined;
     this.#addLastPage(page);
   }

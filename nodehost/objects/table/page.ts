@@ -11,6 +11,7 @@
  * Invariant: names sort as their keys do, and contain no 0.
  */
 import type { Block, BlockPool } from "../../../shared/env/block-pool.js";
+import type { ValueWriter } from "../../../shared/objects/value.js";
 import { latin1Of } from "./port.js";
 
 const OFFSET_BYTES = 2;
@@ -29,6 +30,14 @@ export interface EntryRange {
   readonly page: Page;
   readonly from: number;
   readonly to: number;
+}
+
+/** An entry within a chunk of a snapshot: its key in UTF-8 from `keyStart`, and its value from `valueStart` to `end`. */
+export interface RawEntry {
+  readonly bytes: Uint8Array;
+  readonly keyStart: number;
+  readonly valueStart: number;
+  readonly end: number;
 }
 
 export function entryCountOf({ slab, start, length }: Page): number {
@@ -70,8 +79,11 @@ export function compareName(page: Page, index: number, name: string): number {
 }
 
 export function keyAt(page: Page, index: number): string {
-  const at = entryStartOf(page, index);
-  return keyOfName(copyOfBytes(page.slab, at, nameEndOf(page.slab, at)).toString("latin1"));
+  return keyFrom(page.slab, entryStartOf(page, index));
+}
+
+function keyFrom(slab: Uint8Array, at: number): string {
+  return keyOfName(copyOfBytes(slab, at, nameEndOf(slab, at)).toString("latin1"));
 }
 
 export function copyOfBytes(slab: Uint8Array, from: number, to: number): Buffer {
@@ -105,6 +117,18 @@ export function joinEntries(pool: BlockPool, ranges: readonly EntryRange[]): Blo
   return joined;
 }
 
+/**
+ * Moves everything after an entry by `growth` bytes, so that its value can change its length. The page's `length` must
+ * include the growth already.
+ */
+export function moveEntryEnd({ slab, start, length }: Page, index: number, growth: number): void {
+  const end = entryStartOf({ slab, start, length: length - growth }, index + 1);
+  slab.copyWithin(end + growth, end, start + length - growth);
+  const offsets = start + readU16(slab, start + length - OFFSET_BYTES) + growth;
+  for (let at = offsets + index * OFFSET_BYTES; at < start + length; at += OFFSET_BYTES)
+    writeU16(slab, at, readU16(slab, at) + growth);
+}
+
 /** Builds a page from entries in ascending order, in an ordinary buffer. */
 export class PageWriter {
   readonly #bytes: Buffer;
@@ -129,6 +153,34 @@ export class PageWriter {
     return this;
   }
 
+  /**
+   * Like `add`, but creates no string and no view. Returns false and adds nothing unless the entry fits, and its key is
+   * printable ASCII and above that of a previous entry.
+   */
+  addRaw({ bytes: source, keyStart, valueStart, end }: RawEntry): boolean {
+    const [bytes, at, count] = [this.#bytes, this.#end, this.#ends.length];
+    if (count === 0 || at + count * OFFSET_BYTES + end - keyStart + ENTRY_OVERHEAD_BYTES > bytes.length) return false;
+    const previous = count === 1 ? 0 : (this.#ends[count - 2] as number);
+    const nameLength = valueStart - keyStart;
+    let order = 0;
+    for (let i = 0; i < nameLength; i++) {
+      const byte = source[keyStart + i] as number;
+      if (!isPrintableUnit(byte)) return false;
+      bytes[at + i] = byte;
+      order ||= byte - (bytes[previous + i] as number);
+    }
+    if (order <= 0) return false;
+    bytes[at + nameLength] = 0;
+    this.#end = at + nameLength + 1 + copy.call(source, bytes, at + nameLength + 1, valueStart, end);
+    this.#ends.push(this.#end);
+    return true;
+  }
+
+  /** Returns the key of the last entry. */
+  lastKey(): string {
+    return keyFrom(this.#bytes, this.#ends.at(-2) ?? 0);
+  }
+
   addRange({ page, from, to }: EntryRange): this {
     const first = entryStartOf(page, from);
     for (let index = from; index < to; index++) this.#ends.push(this.#end + entryStartOf(page, index + 1) - first);
@@ -151,23 +203,24 @@ export class PageWriter {
 
 /** Reads the entries of a page in order. The page must lie in an ordinary buffer, because blocks move. */
 export class PageReader {
-  /** The key of the current entry. It may be a slice that keeps a string of the whole page alive. */
-  key = "";
+  /** Equals `hashOfName` of the current entry's name. */
+  hash = 0;
   readonly #page: Page;
   readonly #count: number;
   /** Slicing all keys from one string is much faster than a native call for each. */
-  readonly #text: string;
+  #text: string | undefined;
   /** Reading `buffer` is a call into the V8 runtime, which `subarray` would make for every value. */
   readonly #memory: ArrayBufferLike;
   readonly #memoryOffset: number;
   #index = 0;
+  #start = 0;
   #valueAt = 0;
   #end: number;
+  #isEscaped = false;
 
   constructor(page: Page) {
     this.#page = page;
     this.#count = entryCountOf(page);
-    this.#text = latin1Of(page.slab.subarray(0, page.start + page.length));
     this.#memory = page.slab.buffer;
     this.#memoryOffset = page.slab.byteOffset;
     this.#end = page.start;
@@ -176,12 +229,34 @@ export class PageReader {
   /** Moves to the next entry, or at first to the first one. Returns false if there is none. */
   next(): boolean {
     if (this.#index === this.#count) return false;
-    const nameEnd = nameEndOf(this.#page.slab, this.#end);
-    this.key = keyOfName(this.#text.slice(this.#end, nameEnd));
-    this.#valueAt = nameEnd + 1;
+    const { slab } = this.#page;
+    let [at, hash, bits] = [this.#end, 0, 0];
+    for (let byte = slab[at] as number; byte !== 0; byte = slab[++at] as number) {
+      hash = addToHash(hash, byte);
+      bits |= byte;
+    }
+    this.hash = hash;
+    // Only escapes have bytes above 0x7f, and each escape has some.
+    this.#isEscaped = bits > 0x7f;
+    this.#start = this.#end;
+    this.#valueAt = at + 1;
     this.#index += 1;
     this.#end = entryStartOf(this.#page, this.#index);
     return true;
+  }
+
+  /** The key of the current entry. It may be a slice that keeps a string of the whole page alive. */
+  get key(): string {
+    this.#text ??= latin1Of(this.#page.slab.subarray(0, this.#page.start + this.#page.length));
+    return keyOfName(this.#text.slice(this.#start, this.#valueAt - 1));
+  }
+
+  /** Writes the key as `w.text` does, and then the value. For an ordinary key, this creates no string and no view. */
+  writeTo(w: ValueWriter): void {
+    const [{ slab }, nameEnd] = [this.#page, this.#valueAt - 1];
+    if (this.#isEscaped) w.text(this.key);
+    else w.varint(nameEnd - this.#start).rawRange(slab, this.#start, nameEnd);
+    w.rawRange(slab, this.#valueAt, this.#end);
   }
 
   /** Returns a view of the current entry's value. */
@@ -207,13 +282,21 @@ export function nameOfKey(key: string): string {
   return isPrintable(key) ? key : key.replace(ESCAPED, escapeUnit);
 }
 
+/** Returns a hash that is a small integer, which a `Set` finds quickly. */
+export function hashOfName(name: string): number {
+  let hash = 0;
+  for (let i = 0; i < name.length; i++) hash = addToHash(hash, name.charCodeAt(i));
+  return hash;
+}
+
+function addToHash(hash: number, byte: number): number {
+  return (Math.imul(hash, 131) + byte) & 0x3fff_ffff;
+}
+
 /** Equals `nameOfKey(key).length`, without building the name. */
 export function nameBytesOf(key: string): number {
   let bytes = key.length;
-  for (let i = 0; i < key.length; i++) {
-    const unit = key.charCodeAt(i);
-    if (unit < 0x20 || unit > 0x7e) bytes += 2;
-  }
+  for (let i = 0; i < key.length; i++) if (!isPrintableUnit(key.charCodeAt(i))) bytes += 2;
   return bytes;
 }
 
@@ -225,11 +308,12 @@ function keyOfName(name: string): string {
  * True if the string has only printable ASCII. A loop is faster than a regular expression for keys of the usual length.
  */
 function isPrintable(text: string): boolean {
-  for (let i = 0; i < text.length; i++) {
-    const unit = text.charCodeAt(i);
-    if (unit < 0x20 || unit > 0x7e) return false;
-  }
+  for (let i = 0; i < text.length; i++) if (!isPrintableUnit(text.charCodeAt(i))) return false;
   return true;
+}
+
+function isPrintableUnit(unit: number): boolean {
+  return unit >= 0x20 && unit <= 0x7e;
 }
 
 /**

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { MalformedError } from "../../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../../shared/objects/value.js";
 import { fc } from "../../../../test/kit/fast-check.js";
-import { createEncodedObjectReader, readObject, StoredObject, writeObject } from "./stored-object.js";
+import { EncodedObjectReader, readObject, StoredObject, writeObject } from "./stored-object.js";
 
 const REFS = { collections: [], entries: ["entry"], incarnation: 3, baseVersion: 2 };
 const text = fc.constantFrom("", "a", "ü", "nine char", "x".repeat(127), "x".repeat(128));
@@ -36,7 +36,7 @@ function decodeFrame(content: Uint8Array): unknown {
 }
 
 test("both accept the same frames, whatever surrounds a frame in its chunk", async () => {
-  const read = createEncodedObjectReader();
+  const reader = new EncodedObjectReader();
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 });
   const property = fc.property(frame, damage, (content, changes) => {
     for (const [at, byte] of changes) content[at % content.length] = byte;
@@ -44,7 +44,7 @@ test("both accept the same frames, whatever surrounds a frame in its chunk", asy
     for (const excess of [0, -1, -2, 1]) {
       const [start, end] = [content.length, 2 * content.length + excess];
       const found = resultOf(() => {
-        const { prefix, key, value: body } = read(chunk, start, end);
+        const { prefix, key, value: body } = reader.read(chunk, start, end);
         return [prefix, key, [...body]];
       });
       assert.deepEqual(

@@ -22,6 +22,7 @@ import {
 } from "../../../../shared/objects/value.js";
 import { estimateMemoryUse } from "../../table/heap-size.js";
 import type { ObjectCodec } from "../../table/object-table.js";
+import type { RawEntry } from "../../table/page.js";
 import { latin1Of, type TableEntry, type ValueCodec } from "../../table/port.js";
 
 /** A state up to this size stays encoded until it is used. A larger state gains little from staying encoded. */
@@ -155,32 +156,41 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
   return readBody(r, shared(r.text()), r.text());
 }
 
-interface Chunk extends Pick<Uint8Array, "buffer" | "byteOffset"> {
-  readonly bytes: Uint8Array;
-  readonly r: ValueReader;
-}
-
-/** An object that was read from a snapshot. The object's body is still encoded, and `prefix` is its type. */
-export interface EncodedObject extends TableEntry<Uint8Array> {
-  /** The decoded object would take at least this much of the heap. */
-  readonly leastHeapBytes: number;
-}
-
 /**
- * Returns a function that validates an object like `readObject`, but does not decode its state. The function reads from
- * `start` to `end`, and returns a view of the object's encoded body as `value`. Consecutive objects share one reader
- * and one string for their type.
+ * Validates the objects of a snapshot like `readObject`, but decodes neither their keys nor their states. Its fields
+ * describe the object that was read last: `prefix` is its type, and `value` its encoded body. Consecutive objects share
+ * one string for their type.
  */
-export function createEncodedObjectReader(): (bytes: Uint8Array, start: number, end: number) => EncodedObject {
-  let prefix = "";
-  let chunk = openChunk(new Uint8Array(0));
-  return (bytes, start, end) => {
-    if (bytes !== chunk.bytes) chunk = openChunk(bytes);
-    const { r, buffer, byteOffset } = chunk;
+export class EncodedObjectReader implements TableEntry<Uint8Array>, RawEntry {
+  prefix = "";
+  bytes: Buffer = Buffer.alloc(0);
+  keyStart = 0;
+  valueStart = 0;
+  end = 0;
+  /** The decoded object would take at least this much of the heap. */
+  leastHeapBytes = 0;
+  #r = new ValueReader(this.bytes);
+  /** The offset of the key's length. */
+  #keyAt = 0;
+  /** Reading `buffer` is a call into the V8 runtime, which `subarray` would make for every object. */
+  #memory = this.bytes.buffer;
+  #memoryOffset = 0;
+
+  /** Reads the object that lies in `bytes` from `start` to `end`. Throws MalformedError. */
+  read(bytes: Buffer, start: number, end: number): this {
+    if (bytes !== this.bytes) {
+      this.bytes = bytes;
+      this.#r = new ValueReader(bytes);
+      this.#memory = bytes.buffer;
+      this.#memoryOffset = bytes.byteOffset;
+    }
+    const r = this.#r;
     r.seek(start);
-    if (!r.skips(prefix)) prefix = r.text();
-    const key = r.text();
-    const bodyStart = r.offset;
+    if (!r.skips(this.prefix)) this.prefix = r.text();
+    this.#keyAt = r.offset;
+    this.keyStart = r.skipBlob();
+    this.valueStart = r.offset;
+    this.end = end;
     for (let numbers = 3; numbers > 0; numbers--) r.varint();
     const stateBytes = skipStateRoot(r);
     const refsBytes = end - r.offset;
@@ -190,17 +200,18 @@ export function createEncodedObjectReader(): (bytes: Uint8Array, start: number, 
       readObjectRowRefs(refs);
       refs.end();
     }
-    const value = new Uint8Array(buffer, byteOffset + bodyStart, end - bodyStart);
-    return { prefix, key, value, leastHeapBytes: STORED_BYTES + stateBytes + refsBytes };
-  };
-}
+    this.leastHeapBytes = STORED_BYTES + stateBytes + refsBytes;
+    return this;
+  }
 
-/**
- * Caches `buffer` and `byteOffset` of a chunk, so that views of its objects can be created without `subarray`. Reading
- * `buffer` is a call into the V8 runtime, and `subarray` would make that call for every object.
- */
-function openChunk(bytes: Uint8Array): Chunk {
-  return { bytes, r: new ValueReader(bytes), buffer: bytes.buffer, byteOffset: bytes.byteOffset };
+  get key(): string {
+    this.#r.seek(this.#keyAt);
+    return this.#r.text();
+  }
+
+  get value(): Uint8Array {
+    return new Uint8Array(this.#memory, this.#memoryOffset + this.valueStart, this.end - this.valueStart);
+  }
 }
 
 /** Hashes an object from the bytes that `writeObject` has written. */
