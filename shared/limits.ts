@@ -124,7 +124,7 @@ export const LIMITS = {
   snapshotLogBytesMin: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
   snapshotStreamsOutMax: 4,
-  snapshotStreamsInMax: 4,
+  snapshotStreamsInMax: 8,
   snapshotsKeptMax: 2,
   /** Number of external files of one snapshot. */
   snapshotFilesMax: 1024,

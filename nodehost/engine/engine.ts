@@ -168,6 +168,7 @@ export class Engine {
       sendRate: new SnapshotRateLimiter(env, snapshotRates.sendBytesPerSecond, clients),
       sendSlots: new SendSlots(env.timers),
       restoreRate: new SnapshotRateLimiter(env, 0, clients),
+      featureLevelOf: options.featureLevelOf,
       peers: options.peers,
       builder: new BlockBuilder(),
       sequences: new RequestSequences(),

@@ -32,7 +32,7 @@ interface SnapshotIntake {
  * Receives a snapshot, and resolves when it is durable or turns out not to be needed.
  *
  * An interrupted transfer resumes where it stopped, if the sender still has the same file. If the snapshot is streamed
- * by an on-disk state machine, the transfer must start again, because the sender no longer has the state from which the
+ * from the state machine, the transfer must start again, because the sender no longer has the state from which the
  * stream was made.
  *
  * The Raft core may decide not to install a completely received snapshot. Its file then stays on disk until the

@@ -108,7 +108,7 @@ export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
     const transport = makeTransport(options, { env, identity, logDb, addressBook, tls, level, clock });
     cleanup.add("transport", () => transport.close());
     const parts = { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers };
-    const engine: Engine = makeEngine(options, parts);
+    const engine: Engine = makeEngine(options, { ...parts, level });
     cleanup.add("replicas", () => engine.close());
     const contacts = new PeerContacts({ env, hostId: identity.hostId, transport });
     const gate = new PeerMessageFilter({ env, engine, peers, addressBook, transport, contacts, clocks });
@@ -338,7 +338,7 @@ function makeTransport(options: NodeHostOptions, context: TransportContext): Tra
   });
 }
 
-interface EngineContext extends Omit<TransportContext, "tls" | "level" | "clock"> {
+interface EngineContext extends Omit<TransportContext, "tls" | "clock"> {
   readonly snapshots: SnapshotStore;
   readonly machines: MachineDirectories;
   readonly transport: Transport;
@@ -365,6 +365,7 @@ function makeEngine(options: NodeHostOptions, context: EngineContext): Engine {
     rttMs: options.rttMs ?? DEFAULT_RTT_MS,
     incarnation: identity.incarnation.counter,
     peers,
+    featureLevelOf: (replica) => context.level.of(replica),
     refusal: peers.refusal,
     notifyCommit: options.notifyCommit ?? false,
     onFatal: fatal.tell,

@@ -37,6 +37,8 @@ export interface SnapshotParserOptions {
   readonly onHeader?: (header: SnapshotHeader) => void;
   /** Called with the verified session area, before any payload. Not called if the file has no session area. */
   readonly onSessions?: (sessions: Uint8Array) => void;
+  /** Set it if the payloads are not used. All blocks then share one buffer, so a later block overwrites a payload. */
+  readonly onlyVerifies?: boolean;
 }
 
 type State = "prefix" | "header" | "sessions" | "blockHeader" | "block" | "files" | "trailer" | "done";
@@ -51,6 +53,7 @@ export class SnapshotParser {
    */
   #part = new Uint8Array(SNAPSHOT_HEADER_PREFIX_BYTES);
   #have = 0;
+  #sharedBlock = new Uint8Array(0);
   /** Offset in the file at which the current part begins. */
   #partOffset = 0;
   #blockCount = 0;
@@ -210,7 +213,9 @@ export class SnapshotParser {
 
   /** Enlarges the buffer of the current part to `length`, once its first bytes have revealed how long the part is. */
   #grow(state: State, length: number): void {
-    const part = new Uint8Array(Math.max(length, this.#have));
+    const isShared = state === "block" && this.#options.onlyVerifies === true;
+    if (isShared && this.#sharedBlock.length < length) this.#sharedBlock = new Uint8Array(length);
+    const part = isShared ? this.#sharedBlock.subarray(0, length) : new Uint8Array(Math.max(length, this.#have));
     part.set(this.#part.subarray(0, this.#have));
     this.#part = part;
     this.#state = state;

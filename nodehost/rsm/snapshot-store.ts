@@ -120,7 +120,8 @@ class FileSnapshotStore implements SnapshotStore {
     const { replicaId, onDisk } = replica;
     const name = `snapshot ${shardId}/${index} from replica ${meta.replicaId}`;
     const code = "DL_ERR_MALFORMED";
-    const sizeMax = meta.sizeBytes === 0 && onDisk ? Number.POSITIVE_INFINITY : meta.sizeBytes;
+    // A stream of the sender's current state announces no size.
+    const sizeMax = meta.sizeBytes || Number.POSITIVE_INFINITY;
     const onHeader = (header: SnapshotHeader): void => {
       checkSnapshotMatches(header, meta, { file: name, code });
       if ((header.disk !== undefined) === onDisk && header.disk?.shrunk !== true) return;
@@ -132,7 +133,7 @@ class FileSnapshotStore implements SnapshotStore {
     const keeps = (path: string, error: unknown): boolean => this.#broken.keep(key, { meta, path, bytes }, error);
     const what = { header: meta, suffix: "receiving", path: broken?.path, keeps };
     const sizeBytes = await this.#writeAtomically(replicaId, what, async (directory) => {
-      const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader });
+      const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader, onlyVerifies: true });
       const common = { files: this.#files, directory, fileName: FILE_NAME, crc32: this.#crc32 };
       const incoming = await IncomingSnapshot.open({ ...common, parser, name });
       try {
@@ -324,7 +325,7 @@ class FileSnapshotStore implements SnapshotStore {
       let sizeBytes = 0;
       const code = "DL_ERR_LOGDB_CORRUPT";
       const onHeader = (found: SnapshotHeader): void => checkSnapshotMatches(found, header, { file, code });
-      const parser = new SnapshotParser({ crc32: this.#crc32, file, code, onHeader });
+      const parser = new SnapshotParser({ crc32: this.#crc32, file, code, onHeader, onlyVerifies: true });
       for await (const chunk of readChunks(this.#files, file, LIMITS.snapshotChunkBytes)) {
         parser.feed(chunk);
         sizeBytes += chunk.length;

@@ -21,7 +21,7 @@ import {
   type SnapshotHeader,
   snapshotHeaderLength,
 } from "./snapshot-format.js";
-import { SnapshotParser } from "./snapshot-parser.js";
+import { SnapshotParser, type SnapshotParserOptions } from "./snapshot-parser.js";
 import type { SnapshotFileInfo } from "./state-machine.js";
 import { readChunks } from "./writable-snapshot-file.js";
 
@@ -87,7 +87,7 @@ export class StoredSnapshot {
 
   /** Reads the payload and checks every block. Calls `onSessions` before the first block. */
   async *load(onSessions: (sessions: Uint8Array) => void): AsyncGenerator<Uint8Array> {
-    const parser = this.#parser({ onHeader: () => {}, onSessions });
+    const parser = this.#parser({ onSessions });
     const step = LIMITS.snapshotChunkBytes;
     // The parser copies what it is fed, so all reads can share one buffer.
     const buffer = new Uint8Array(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : step);
@@ -124,7 +124,7 @@ export class StoredSnapshot {
    */
   async *stream(): AsyncGenerator<Uint8Array> {
     const listed = await this.#listed();
-    const parser = this.#parser({ onHeader: () => {}, onSessions: () => {} });
+    const parser = this.#parser({ onlyVerifies: true });
     for await (const chunk of this.#chunks()) {
       parser.feed(chunk);
       yield chunk;
@@ -160,17 +160,14 @@ export class StoredSnapshot {
     }
   }
 
-  #parser(on: {
-    readonly onHeader: (header: SnapshotHeader) => void;
-    readonly onSessions: (sessions: Uint8Array) => void;
-  }): SnapshotParser {
+  #parser(on: Pick<SnapshotParserOptions, "onHeader" | "onSessions" | "onlyVerifies">): SnapshotParser {
     const { crc32, meta } = this.#place;
     const file = this.#file;
     const onHeader = (found: SnapshotHeader): void => {
       checkSnapshotMatches(found, meta, { file, code: CODE });
-      on.onHeader(found);
+      on.onHeader?.(found);
     };
-    return new SnapshotParser({ crc32, file, code: CODE, onHeader, onSessions: on.onSessions });
+    return new SnapshotParser({ ...on, crc32, file, code: CODE, onHeader });
   }
 
   async *#chunks(into: number | Uint8Array = LIMITS.snapshotChunkBytes): AsyncGenerator<Uint8Array> {

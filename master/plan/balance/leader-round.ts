@@ -129,6 +129,8 @@ export class LeaderRound {
     const facts = this.#facts.get(led) ?? deriveShardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);
     if (facts.leader === undefined || isLeaderStalled(facts)) return CHANGING;
+    // A new leader must itself miss a lost member for a while before it counts as lost, which would delay the repair.
+    if (ctx.repairsOpen > 0 && facts.members.some(({ lost }) => lost)) return CHANGING;
     if (hasOverloadedLogs(ctx, facts)) return "overloaded hosts write their logs too slowly for an election";
     const member = facts.voters.find(({ hostId }) => hostId === to);
     return member === undefined || findConcernBarringMemberAsLeader(ctx, facts, member, "balance") !== undefined

@@ -13,7 +13,7 @@ import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../../db/index.js";
 import type { PlanView } from "./types.js";
 
 /** From this size on, a shard counts as large: copying it takes longer than the membership changes of its repair. */
-export const LARGE_SNAPSHOT_TRANSFER_BYTES = 4 * 1024 * 1024;
+export const LARGE_SNAPSHOT_TRANSFER_BYTES = 32 * 1024 * 1024;
 /**
  * This many of the smallest shards together count as one operation. The number is a power of two, so sums of weights
  * are exact.

@@ -6,6 +6,7 @@ import type { WireMessage } from "../../../shared/raft/message.js";
 import type { TimeSlicer } from "../../../shared/scheduling/time-slicer.js";
 import type { UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
+import type { Membership } from "../../../shared/types/membership.js";
 import type { ClusterInfo } from "../../../shared/types/replica-report.js";
 import type { SharedStoreResources } from "../../../shared/types/storage.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
@@ -40,6 +41,8 @@ export interface EngineOptions {
   /** Incarnation of this host: a counter of its starts. */
   readonly incarnation: number;
   readonly peers: PeerRecordStore;
+  /** Returns the feature level that all members of this replica's shard are known to support. */
+  readonly featureLevelOf: (replica: { readonly replicaId: ReplicaId; readonly membership: Membership }) => number;
   /** Set if peers refused this data directory at an earlier start. No replica runs then. */
   readonly refusal?: DirectoryRefusal | undefined;
   /** Called when the log has failed. The sockets are closed already, and the outcome of pending requests is unknown. */
@@ -113,6 +116,7 @@ export interface ReplicaDeps {
   readonly sendSlots: SendSlots;
   readonly sendRate: SnapshotRateLimiter;
   readonly restoreRate: SnapshotRateLimiter;
+  readonly featureLevelOf: EngineOptions["featureLevelOf"];
   readonly peers: PeerRecordStore;
   /** One block builder shared by all replicas. Every use is synchronous and leaves it empty. */
   readonly builder: BlockBuilder;

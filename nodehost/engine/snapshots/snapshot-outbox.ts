@@ -1,6 +1,6 @@
 /**
- * Sends the snapshots of one replica: the newest snapshot file or, for an on-disk state machine, a stream that is read
- * while the state machine writes it. log-retention.ts keeps the entries that the receiver needs after the snapshot.
+ * Sends the snapshots of one replica: the newest snapshot file, or a stream of the current state, which is read while
+ * the state machine writes it. An on-disk state machine is always streamed. log-retention.ts keeps the entries that the receiver needs after the snapshot.
  */
 
 import { errorText, hasErrorCode, OpError } from "../../../shared/errors.js";
@@ -77,6 +77,8 @@ export class SnapshotOutbox {
   /** Transfers in progress. */
   readonly #sending = new Map<ReplicaId, Sending>();
   readonly #backoffs = new Map<ReplicaId, Backoff>();
+  /** After a failure, the next transfer sends the file if it can, because only a file can be resumed. */
+  #hasFailed = false;
 
   constructor(replica: SnapshottingReplica, deps: ReplicaDeps, hooks: SnapshotOutboxHooks) {
     this.#replica = replica;
@@ -98,9 +100,9 @@ export class SnapshotOutbox {
 
   /**
    * Sends a snapshot, `newest` or a newer one, unless the receiver is already getting one or recently had no disk space
-   * for one. Reports to the core how the stream ended.
+   * for one. Reports to the core how the stream ended. `isStale` asks for the current state instead of the file.
    */
-  send(request: SnapshotSendRequest, newest: SnapshotMeta | undefined): void {
+  send(request: SnapshotSendRequest, newest: SnapshotMeta | undefined, isStale = false): void {
     const { to } = request;
     if (this.#sending.has(to)) return;
     const backoff = this.#backoffs.get(to);
@@ -116,7 +118,7 @@ export class SnapshotOutbox {
     };
     this.#sending.set(to, sending);
     this.pins.sending(to, newest.index);
-    const stream = (): Promise<void> => this.#stream(request, newest, sending);
+    const stream = (): Promise<void> => this.#stream(request, newest, sending, isStale && !this.#hasFailed);
     this.#deps.sendSlots.run(stream, this.#signal).then(
       () => {
         this.pins.sent(to);
@@ -150,13 +152,13 @@ export class SnapshotOutbox {
     return sending?.meter.progress(sending.totalBytes);
   }
 
-  async #stream(request: SnapshotSendRequest, newest: SnapshotMeta, sending: Sending): Promise<void> {
+  async #stream(request: SnapshotSendRequest, newest: SnapshotMeta, sending: Sending, isStale: boolean): Promise<void> {
     const { shardId, replicaId, raft } = this.#replica;
     const { to, term } = request;
     const { events, transport, logger } = this.#deps;
     const target = memberAddressOf(raft.membership, to);
     if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is not a member`);
-    const source = request.witness ? nothingOf(newest) : await this.#open(newest, true);
+    const source = request.witness ? nothingOf(newest) : await this.#open(newest, true, isStale);
     try {
       const { meta, chunks } = source;
       this.pins.advance(to, meta.index);
@@ -189,10 +191,10 @@ export class SnapshotOutbox {
     return { meta, chunks: Symbol.asyncIterator in chunks ? chunks : chunks.from(0), close };
   }
 
-  /** Opens a complete snapshot: the file of `newest` or, for an on-disk state machine, its current state. */
-  async #open(newest: SnapshotMeta, isUrgent: boolean): Promise<Source> {
+  /** Opens a complete snapshot: the file of `newest`, or the current state if that file is stale or has no data. */
+  async #open(newest: SnapshotMeta, isUrgent: boolean, isStale = false): Promise<Source> {
     const { rsm } = this.#replica;
-    if (rsm.onDisk) {
+    if (rsm.onDisk || isStale) {
       const stream = await rsm.streamSnapshot(this.#signal, isUrgent);
       return { meta: stream.meta, chunks: stream.chunks, close: () => stream.close() };
     }
@@ -213,6 +215,7 @@ export class SnapshotOutbox {
   #ended(to: ReplicaId, index: Index, ok: boolean, why = ""): void {
     const { shardId, replicaId, working, raft } = this.#replica;
     this.#sending.delete(to);
+    this.#hasFailed = !ok;
     const type = ok ? "snapshotSendCompleted" : "snapshotSendAborted";
     this.#deps.events({ type, shardId, replicaId, to, index, why });
     if (!working) return;

@@ -7,6 +7,7 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, hasErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 import type { MemberProgress } from "../../../shared/types/replica-report.js";
 import { ESTIMATE_STATE_BYTES, REPLAY_COST_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
@@ -35,6 +36,13 @@ export interface SnapshotOptions {
   /** Keeps no older snapshot, because the disk is full. @internal */
   readonly dropsOlder?: boolean;
 }
+
+/**
+ * A snapshot is stale once the replay of the log after it would cost this `share` of loading the state. That log must
+ * also be read, sent and stored, so streaming the current state is then cheaper. A larger state than `stateBytesMax` is
+ * not streamed from memory: on a slow link, the old values that the stream keeps could double its memory.
+ */
+const STALE = { share: 1 / 8, stateBytesMax: 64 * 1024 * 1024 };
 
 /** Creates, records, removes and sends the snapshots of one replica, and compacts its log. */
 export class Snapshotter {
@@ -383,7 +391,19 @@ export class Snapshotter {
   send(request: SnapshotSendRequest): void {
     // If the entries after the newest snapshot are about to go, its receiver would need another. The core asks again.
     const isOutdated = (this.#newest?.index ?? 0) < this.#compactingTo;
-    this.#sender.send(request, isOutdated ? undefined : this.#newest);
+    this.#sender.send(request, isOutdated ? undefined : this.#newest, this.#isNewestStale());
+  }
+
+  /** True if a member catches up sooner from the current state than from the newest snapshot and the log after it. */
+  #isNewestStale(): boolean {
+    // The state machines that know the cost of a replay are the built-in ones, which can all stream their state.
+    if (this.#machine()[REPLAY_COST_BYTES] === undefined) return false;
+    const { replicaId, raft } = this.#replica;
+    const level = this.#deps.featureLevelOf({ replicaId, membership: raft.membership });
+    if (level < REQUIRED_FEATURE_LEVELS.streamsFromMemory) return false;
+    const stateBytes = this.#stateBytes(this.#newest);
+    const staleBytes = STALE.share * Math.max(LIMITS.snapshotLogBytesMin, stateBytes);
+    return stateBytes <= STALE.stateBytesMax && this.#replayBytes() - this.#markBytes >= staleBytes;
   }
 
   async #save(options: SnapshotOptions, again: boolean): Promise<Index> {
