@@ -12,6 +12,7 @@ import { fieldsOf } from "../../shared/input/fields.js";
 import { isObject } from "../../shared/kinds.js";
 import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/types/ids.js";
 import type { MachineKind } from "../logdb/port.js";
+import { WritableSnapshotFile } from "../rsm/writable-snapshot-file.js";
 import { replaceFileDurably } from "./host-dir.js";
 
 /** The name of the file that holds an export's snapshot. */
@@ -67,17 +68,13 @@ export async function writeExport(
 }
 
 async function writeChunks(files: Files, file: string, chunks: AsyncIterable<Uint8Array>): Promise<number> {
-  const handle = await files.open(file, { create: true, exclusive: true });
+  const output = await WritableSnapshotFile.create(files, file);
   try {
-    let sizeBytes = 0;
-    for await (const chunk of chunks) {
-      await handle.write(chunk, sizeBytes);
-      sizeBytes += chunk.length;
-    }
-    await handle.sync();
-    return sizeBytes;
+    for await (const chunk of chunks) await output.append(chunk);
+    await output.sync();
+    return output.sizeBytes;
   } finally {
-    await handle.close();
+    await output.close();
   }
 }
 

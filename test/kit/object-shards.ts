@@ -37,7 +37,7 @@ interface Shard {
 
 export async function snapshotOf(machine: BaseObjectMachine): Promise<Uint8Array[]> {
   const chunks: Uint8Array[] = [];
-  const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
+  const sink = { write: async (bytes: Uint8Array) => void chunks.push(new Uint8Array(bytes)) };
   await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
   return chunks;
 }

@@ -242,7 +242,7 @@ test("replicas keep newer values than those of a fill, refuse older versions, an
   const index = machine.data.indexesOf("t")[0] ?? assert.fail();
   assert.deepEqual(machine.data.places(index, {}, 9), ["snew\u0000a", "sold\u0000b"]);
   const chunks: Uint8Array[] = [];
-  const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes) };
+  const sink = { write: async (bytes: Uint8Array) => void chunks.push(new Uint8Array(bytes)) };
   await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
   const hex = [...ENTRIES.slice(3), Buffer.concat(chunks)].map((bytes) => Buffer.from(bytes).toString("hex"));
   assert.deepEqual(hex, GOLDEN);

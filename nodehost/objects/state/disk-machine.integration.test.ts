@@ -85,7 +85,11 @@ async function* snapshotOf(
   failsAfter = Number.POSITIVE_INFINITY,
 ): AsyncGenerator<Uint8Array> {
   const chunks: Uint8Array[] = [];
-  await machine.saveSnapshot(machine.prepareSnapshot(), { write: async (bytes) => void chunks.push(bytes) }, NEVER);
+  await machine.saveSnapshot(
+    machine.prepareSnapshot(),
+    { write: async (bytes) => void chunks.push(new Uint8Array(bytes)) },
+    NEVER,
+  );
   yield* chunks.slice(0, failsAfter);
   if (chunks.length > failsAfter) throw new Error("the source broke off");
 }

@@ -221,7 +221,7 @@ test("a snapshot whose head is behind its tasks or messages is refused as damage
   const { signal } = new AbortController();
   for (const damage of [{ lastTaskId: 0 }, { lastNumber: 0 }]) {
     const chunks: Uint8Array[] = [];
-    const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
+    const sink = { write: async (bytes: Uint8Array) => void chunks.push(new Uint8Array(bytes)) };
     await replica.machine.saveSnapshot({ ...replica.machine.prepareSnapshot(), ...damage }, sink, signal);
     const recovered = new ObjectMachine(1, new Map()).recoverFromSnapshot(Readable.from(chunks), signal);
     await assert.rejects(recovered, { name: "MalformedError", message: /higher number than its head/ });
@@ -292,7 +292,7 @@ function addLevel3(replica: Replica): void {
 /** The entries of a replica, then its snapshot. */
 async function hexOf({ machine, commands }: Replica): Promise<string[]> {
   const chunks: Uint8Array[] = [];
-  const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
+  const sink = { write: async (bytes: Uint8Array) => void chunks.push(new Uint8Array(bytes)) };
   await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
   return [...commands, Buffer.concat(chunks)].map((bytes) => Buffer.from(bytes).toString("hex"));
 }

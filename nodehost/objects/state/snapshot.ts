@@ -118,7 +118,7 @@ export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink,
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {
     signal.throwIfAborted();
-    await sink.write(w.take());
+    await sink.write(w.since(0));
     w.cut(0);
   };
   const frames = async <T>(items: Iterable<T>, write: (w: ValueWriter, item: T) => unknown): Promise<void> => {

@@ -8,7 +8,7 @@ import { machine } from "../report.js";
 import { startDrumline } from "./drumline.js";
 import { HEAP_MIB, LARGE_SYSTEMS, LARGE_WORK, type LargePhase, measureLarge } from "./large.js";
 import { VALUE_BYTES } from "./large-stores.js";
-import { type Figures, measureSteady } from "./run.js";
+import { createTurns, type Figures, measureSteady } from "./run.js";
 import { type Place, WORK } from "./subject.js";
 import { startValkey } from "./valkey.js";
 
@@ -24,6 +24,7 @@ interface Flags {
   readonly seconds: number;
   readonly repeat: number;
   readonly build?: string;
+  readonly against?: string;
   readonly dir: string;
 }
 
@@ -46,21 +47,23 @@ const flags = read<Flags>(
     .option("--seconds <n>", "length of the rest", positive, 10)
     .option("--repeat <n>", "rounds of that work and of the restart, on the same data", positive, 1)
     .option("--build <build>", "measure the servers of a built checkout or the previous release, 0868bf46a")
+    .option("--against <build>", "also measure that build, in alternating rounds")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
-  ({ rows, systems, megabytes, writes }) =>
+  ({ rows, systems, megabytes, writes, against }) =>
+    (against !== undefined && megabytes ? "--against does not work with --megabytes" : undefined) ??
     (writes > 100 || (writes < 100 && !megabytes) ? "--writes takes up to 100, and needs --megabytes" : undefined) ??
     problemOf("--rows", rows, megabytes ? LARGE_WORK : WORK) ??
     problemOf("--systems", systems, megabytes ? LARGE_SYSTEMS : SYSTEMS),
 );
 
-function report({ importMs, phases, maximum, memoryMiB, restartsMs }: Figures): string {
+function report({ importMs, phases, maxima, memoryMiB, restartsMs }: Figures): string {
   const rows = phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
     return [name, ...[tookMs / 1_000, p50Ms, p99Ms, slowestMs, ownMs, collectionMs].map(shown), `${failed}`];
   });
   return [
     aligned([["during", "seconds", "median", "p99", "longest call", "own stop", "collection", "failed"], ...rows]),
     `${shown(importMs / 1_000)} s to import the accounts`,
-    `${shown(maximum)} writes a second at most; ${shown(memoryMiB)} MiB of private memory in the largest server`,
+    `${maxima.map(shown).join(", ")} writes a second at most; ${shown(memoryMiB)} MiB of private memory in the largest server`,
     `${restartsMs.map((ms) => shown(ms / 1_000)).join(", ")} s from a start after a kill until all data answers`,
   ].join("\n");
 }
@@ -75,6 +78,7 @@ function reportLarge(phases: readonly LargePhase[]): string {
   return aligned([["during", "seconds", "median", "p99", "longest call", ...usage, "failed"], ...rows]);
 }
 
+const noteOf = (name: string) => (text: string) => process.stderr.write(`bench: ${name}: ${text}\n`);
 const home = flags.build === undefined ? ROOT : await homeOf(flags.build);
 console.log(`${flags.build ?? `commit ${commit()}`}, ${JSON.stringify(machine())}`);
 const objects = flags.megabytes === undefined ? flags.objects : Math.ceil((1e6 * flags.megabytes) / VALUE_BYTES);
@@ -86,7 +90,7 @@ for (const system of flags.systems ?? (flags.megabytes === undefined ? SYSTEMS :
     rate: flags.rate,
     restMs: 1_000 * flags.seconds,
     under: flags.dir,
-    note: (text: string) => process.stderr.write(`bench: ${system}: ${text}\n`),
+    note: noteOf(system),
   };
   if (flags.megabytes !== undefined) {
     const work = flags.rows ?? LARGE_WORK;
@@ -94,11 +98,15 @@ for (const system of flags.systems ?? (flags.megabytes === undefined ? SYSTEMS :
     console.log(`\n${system}\n${reportLarge(phases)}\nevery value is right, and the replicas are equal`);
     continue;
   }
-  const start = (place: Place) =>
-    system === "valkey" ? startValkey(place) : startDrumline(home, system === "disk" ? "disk" : "memory", place);
-  const figures = await measureSteady(start, {
-    ...options,
-    work: WORK.filter((id) => flags.rows?.includes(id) ?? true),
-  });
-  console.log(`\n${system}\n${typeof figures === "string" ? `left out: ${figures}` : report(figures)}`);
+  const builds = new Map([[system, home]]);
+  if (flags.against !== undefined && system !== "valkey")
+    builds.set(`${system} of ${flags.against}`, await homeOf(flags.against));
+  const shared = { inTurn: createTurns(), work: WORK.filter((id) => flags.rows?.includes(id) ?? true) };
+  const measure = async ([name, build]: [string, string]): Promise<string> => {
+    const start = (place: Place) =>
+      system === "valkey" ? startValkey(place) : startDrumline(build, system === "disk" ? "disk" : "memory", place);
+    const figures = await measureSteady(start, { ...options, ...shared, note: noteOf(name) });
+    return `\n${name}\n${typeof figures === "string" ? `left out: ${figures}` : report(figures)}`;
+  };
+  for (const text of await Promise.all([...builds].map(measure))) console.log(text);
 }

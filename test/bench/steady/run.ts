@@ -21,6 +21,8 @@ export interface SteadyOptions {
   readonly restMs: number;
   readonly under: string;
   readonly note: (text: string) => void;
+  /** Runs the import, or one round. Systems that are compared take turns here. */
+  readonly inTurn?: <T>(work: () => Promise<T>) => Promise<T>;
 }
 
 export interface Phase extends Times, Stops {
@@ -31,8 +33,9 @@ export interface Phase extends Times, Stops {
 export interface Figures {
   readonly importMs: number;
   readonly phases: readonly Phase[];
-  /** Writes a second of `CALLERS` callers on all keys, and the private memory of the largest server afterwards. */
-  readonly maximum: number;
+  /** In each round, the writes a second of `CALLERS` callers on all keys. */
+  readonly maxima: readonly number[];
+  /** The private memory of the largest server after those writes, in the first round. */
   readonly memoryMiB: number;
   readonly restartsMs: readonly number[];
 }
@@ -45,6 +48,16 @@ const MAXIMUM_MS = 10_000;
 export const STRIDE = 7_919;
 /** One in this many accounts is checked. */
 const SAMPLED = 100;
+
+/** Returns a function that runs the work that it is given in order, one at a time. */
+export function createTurns(): NonNullable<SteadyOptions["inTurn"]> {
+  let last: Promise<unknown> = Promise.resolve();
+  return (work) => {
+    const result = last.then(work);
+    last = result.catch(() => {});
+    return result;
+  };
+}
 
 /** A text says why the system cannot run here. */
 export function measureSteady(
@@ -73,30 +86,34 @@ export async function inPlace<T>(
 }
 
 async function measure(subject: Subject, directory: string, options: SteadyOptions): Promise<Figures> {
-  const { objects, note } = options;
+  const { objects, note, inTurn = (work) => work() } = options;
   const accounts = new Accounts(subject, objects);
-  note(`creating ${objects} accounts`);
-  const importBeganMs = performance.now();
-  await accounts.create();
-  const importMs = performance.now() - importBeganMs;
-  note(`${CALLERS} callers`);
-  await accounts.depositFor(WARMUP_MS);
-  const maximum = await accounts.depositFor(MAXIMUM_MS);
-  const memoryMiB = Math.max(...subject.pids().map(privateMiB));
+  const importMs = await inTurn(async () => {
+    note(`creating ${objects} accounts`);
+    const beganMs = performance.now();
+    await accounts.create();
+    return performance.now() - beganMs;
+  });
+  let memoryMiB = 0;
   const phases: Phase[] = [];
+  const maxima: number[] = [];
   const restartsMs: number[] = [];
   for (let round = 0; round < options.rounds; round++) {
-    // The restart has left the code cold.
-    if (round > 0) await accounts.depositFor(WARMUP_MS);
-    phases.push(...(await underLoad(subject, accounts, directory, options)));
-    note("restart");
-    const restart = await subject.kill();
-    const beganMs = performance.now();
-    await restart();
-    restartsMs.push(performance.now() - beganMs);
+    await inTurn(async () => {
+      note(`${CALLERS} callers`);
+      await accounts.depositFor(WARMUP_MS);
+      maxima.push(await accounts.depositFor(MAXIMUM_MS));
+      memoryMiB ||= Math.max(...subject.pids().map(privateMiB));
+      phases.push(...(await underLoad(subject, accounts, directory, options)));
+      note("restart");
+      const restart = await subject.kill();
+      const beganMs = performance.now();
+      await restart();
+      restartsMs.push(performance.now() - beganMs);
+    });
   }
-  await accounts.check();
-  return { importMs, phases, maximum, memoryMiB, restartsMs };
+  await inTurn(() => accounts.check());
+  return { importMs, phases, maxima, memoryMiB, restartsMs };
 }
 
 async function underLoad(subject: Subject, accounts: Accounts, directory: string, options: SteadyOptions) {
