@@ -32,6 +32,8 @@ export interface BackupTarget {
   begin(plan: BackupStartInfo): Promise<void>;
   /** Saves and checks the export of one shard, replacing the export of an earlier attempt. */
   save(shardId: ShardId, source: ExportSource): Promise<Index>;
+  /** Restores the saved export of shard 0 as a test, and removes the export if that fails. */
+  testRestore?(): Promise<void>;
   /** Writes the manifest, and resolves to the names of the older backups that retention has removed. */
   finish(manifest: BackupManifest): Promise<readonly string[]>;
   /** Throws if the receiver of the backup has gone away, or has stopped reading. */
@@ -84,13 +86,20 @@ export function createDirectoryTarget(
       await files.remove(exportPath);
       const index = await collect(files, exportPath, source);
       try {
-        const found = await readBack(env, files, exportPath, shardId);
+        const found = await readBack(env, files, exportPath);
         if (found === index) return index;
         throw new OpError("DL_ERR_REJECTED", `${exportPath} has index ${found}, expected ${index}`);
       } catch (error) {
         await files.remove(exportPath);
         throw error;
       }
+    },
+    async testRestore() {
+      const exportPath = path.join(directory, shardExportDirectoryName(MASTER_SHARD_ID));
+      await verifyExportByRestoring(env, exportPath, MASTER_SHARD_ID).catch(async (error: unknown) => {
+        await files.remove(exportPath);
+        throw error;
+      });
     },
     async finish(manifest) {
       const made = { name: id, mastersOnly: manifest.mastersOnly, keep, isExempt };
@@ -124,14 +133,15 @@ async function collect(files: Files, exportPath: string, source: ExportSource): 
   }
 }
 
-/**
- * Checks every block of a stored export, and resolves to the log index of the export. An export of shard 0 is also
- * restored as a test.
- */
-async function readBack(env: Env, files: Files, exportPath: string, shardId: ShardId): Promise<Index> {
-  if (shardId === MASTER_SHARD_ID) return await verifyExportByRestoring(env, exportPath, shardId);
+/** Checks every block of a stored export, and resolves to the log index of the export. */
+async function readBack(env: Env, files: Files, exportPath: string): Promise<Index> {
   const file = path.join(exportPath, EXPORT_SNAPSHOT_FILE);
-  const reader = new SnapshotReader(readChunks(files, file, LIMITS.backupPieceBytes), env.crc32, file);
+  const reader = new SnapshotReader(
+    readChunks(files, file, new Uint8Array(LIMITS.backupPieceBytes)),
+    env.crc32,
+    file,
+    true,
+  );
   return (await reader.verify()).header.index;
 }
 

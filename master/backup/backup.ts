@@ -137,7 +137,9 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   // A shard that was retired by a split is saved like any other shard. It has no data, but clients with outdated
   // routes still call it.
   const retired = [...single].filter((shardId) => findSplitThatRetiredShard(db, shardId) !== undefined);
-  const exported = [entry];
+  const exported: BackupEntry[] = [];
+  // The test restore mostly waits, so it runs beside the exports.
+  const tested = testMastersExport(target, entry);
   try {
     for (const keyspace of keyspacesWithCrossShardMessages(db)) {
       if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
@@ -147,6 +149,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     exported.push(...(await exportShards(run, [...single])));
   } finally {
     hosts.close();
+    exported.push(await tested);
   }
   const splits = splitsInProgressBetween(before, context.store.view());
   // A backup of chosen shards fails if one of them is deleted, because it lacks what its caller has asked for.
@@ -181,6 +184,7 @@ export async function backUpReplica(
   };
   await target.begin({ shards: 2, mastersOnly: false });
   const entries = [await save(MASTER_SHARD_ID, mastersSource(context)), await save(shardId, hosts.on(shardId, hostId))];
+  await target.testRestore?.();
   const warnings = [`it has only shard ${shardId}, as the replica on host ${hostId} had it`];
   const { deploymentId } = store.view();
   await target.finish({ deploymentId, mastersOnly: false, failed: 0, entries, consistent: [], warnings });
@@ -235,6 +239,16 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterStateView; 
     // then differ from `db`, so try again.
     const isSettled = splitsInProgressBetween(db, store.view()).length === 0;
     if (isSettled || attempt === ATTEMPTS || env.now() >= untilMs) return { db, entry };
+  }
+}
+
+/** Resolves to the entry of shard 0, which has failed if its export cannot be restored. */
+async function testMastersExport(target: BackupTarget, entry: BackupEntry): Promise<BackupEntry> {
+  try {
+    if (entry.checked) await target.testRestore?.();
+    return entry;
+  } catch (error) {
+    return { ...entry, index: 0, checked: false, error: errorText(error) };
   }
 }
 

@@ -30,7 +30,8 @@ export class SnapshotReader {
   #sessions: Uint8Array | undefined;
   #sizeBytes = 0;
 
-  constructor(chunks: Chunks, crc32: Crc32, file: string) {
+  /** `onlyVerifies` saves allocations, but permits no method other than `verify`. */
+  constructor(chunks: Chunks, crc32: Crc32, file: string, onlyVerifies = false) {
     this.#chunks = chunks[Symbol.asyncIterator]();
     this.#crc32 = crc32;
     this.#file = file;
@@ -40,7 +41,7 @@ export class SnapshotReader {
     const onSessions = (sessions: Uint8Array): void => {
       this.#sessions = sessions;
     };
-    this.#parser = new SnapshotParser({ crc32, file, code: "DL_ERR_MALFORMED", onHeader, onSessions });
+    this.#parser = new SnapshotParser({ crc32, file, code: "DL_ERR_MALFORMED", onHeader, onSessions, onlyVerifies });
   }
 
   /** Reads the whole snapshot, including its external files. */

@@ -396,7 +396,7 @@ export const showOrChangeSchedulerLimits = command("limits", {
   flags: {
     ...PLANNED,
     copies: count("maximum number of replicas being copied at a time, for repairs and balancing", SOME_WORK),
-    copiesPerHost: count("maximum concurrent transfers to one host; half may be repairs of 4 MiB or more", SOME_WORK),
+    copiesPerHost: count("maximum concurrent transfers to one host; half may be repairs of 32 MiB or more", SOME_WORK),
     restartsPerHost: count("maximum concurrent replica restarts on one host", SOME_WORK),
     requestsPerHost: count("maximum concurrent requests to one host", SOME_WORK),
     snapshotBandwidth: parsed(

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { apart, leaders, many } from "../../../test/sim/planner/balance-kit.js";
-import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { CONFIG, WorldHost } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { describeWaitReasons } from "../pass/wait-text.js";
@@ -66,6 +66,25 @@ test("leaders are spread within seconds, however they became uneven", () => {
   world.run(60_000);
   leadAllFrom(world, "h2");
   assert.ok(world.runUntil(() => apart(leaders(world)) === 0, 3_000));
+});
+
+test("while repairs run, a shard that waits for its own keeps its leader", () => {
+  const world = ready();
+  world.commit({ kind: "setLimits", limits: { ...world.state.limits, repairsMax: 1 } });
+  world.run(60_000);
+  world.kill(1);
+  world.run(2 * CONFIG.timing.downMs);
+  // The first repair never gets its new member, so the other shards stay queued.
+  const execute = world.execute.bind(world);
+  world.execute = (host, request) =>
+    request.action.kind === "join"
+      ? { requestId: request.requestId, hostId: host.hostId, ok: true, code: "", detail: "" }
+      : execute(host, request);
+  world.hosts.set("h4", new WorldHost("h4"));
+  assert.ok(world.runUntil(() => world.state.operations.size > 0, 60_000));
+  leadAllFrom(world, "h2");
+  world.run(3_000);
+  assert.deepEqual([world.state.operations.size, leaders(world).get("h2")], [1, 12]);
 });
 
 test("a new leader stays until the former leader has reported whether a program chose it", () => {

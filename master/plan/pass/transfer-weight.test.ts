@@ -10,5 +10,5 @@ test("a tiny shard with a long log weighs as much as its log", () => {
     const reports = { lastLeaderOf: () => ({ info: { load: { sizeBytes: 1_000, logBytes } } }) };
     return shardRepairWeight({ db: { limits: DEFAULT_MASTER_LIMITS }, reports } as unknown as PlanView, 1);
   };
-  assert.deepEqual([weight(0), weight(2 ** 20), weight(8 * 2 ** 20)], [1 / 32, 1 / 4, 1]);
+  assert.deepEqual([weight(0), weight(8 * 2 ** 20), weight(64 * 2 ** 20)], [1 / 32, 1 / 4, 1]);
 });

@@ -11,10 +11,16 @@ import {
 } from "../../../shared/objects/value.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { createObjectCodec, ROW_CODEC, StoredObject, writeObject } from "../state/formats/stored-object.js";
+import {
+  createObjectCodec,
+  EncodedObjectReader,
+  ROW_CODEC,
+  StoredObject,
+  writeObject,
+} from "../state/formats/stored-object.js";
 import { MemoryRowTable } from "./memory-row-table.js";
 import { MemoryObjectTable } from "./object-table.js";
-import { latin1Of } from "./port.js";
+import { latin1Of, writeEntryFrame } from "./port.js";
 import { TableCache } from "./table-cache.js";
 
 const MIB = 1024 * 1024;
@@ -225,6 +231,42 @@ test("an object whose string would take more heap stays a tree, whether it is ev
     }
   }
 });
+
+for (const seed of seedsOf(3, 40)) {
+  test(`seed ${seed}: raw entries load and save like decoded ones, in any order and with any key`, () => {
+    const random = seededRandom(seed);
+    const pick = <T>(items: readonly T[]): T => items[random.int(items.length)] as T;
+    const keyOf = () =>
+      times(random.int(6), () =>
+        pick(random.int(20) === 0 ? ["\0", "\x7f", "é", "語", "k".repeat(150)] : [..." 0az~"]),
+      );
+    const keys = times(3_000, () => keyOf().join("")).sort();
+    // Only the end is unordered, because no key is appended after a higher one.
+    keys.push(...times(100, () => keyOf().join("")));
+    const textOf = () => "x".repeat(random.int(seed % 2 === 0 && random.int(500) === 0 ? 900 : 260));
+    const [plain, raw, reader] = [open(MIB), open(MIB), new EncodedObjectReader()];
+    let rawCount = 0;
+    for (const key of keys) {
+      const frame = Buffer.from(writeObject(new ValueWriter().u8(0), storedOf(key, { text: textOf() })).finish());
+      reader.read(frame, 1, frame.length);
+      plain.table.load(reader, reader.leastHeapBytes);
+      if (raw.table.loadRaw(reader.prefix, reader)) rawCount += 1;
+      else raw.table.load(reader, reader.leastHeapBytes);
+    }
+    assert.ok(rawCount > 0);
+    const stateOf = ({ table, cache }: typeof raw) => [{ ...table.footprint }, table.counts(), cache.values];
+    assert.deepEqual(stateOf(raw), stateOf(plain));
+    // The second change of a cached value leaves its page outdated.
+    for (const key of times(200, () => pick(keys)))
+      for (const { table } of [plain, raw]) for (const n of [1, 2]) put(table, key, { n });
+    const [expected, found] = [new ValueWriter(), new ValueWriter()];
+    for (const key of plain.table.keys("a", {}, Infinity))
+      assert.deepEqual(raw.table.get("a", key)?.state, plain.table.get("a", key)?.state);
+    for (const entry of plain.table.view()) writeEntryFrame(expected, entry);
+    for (const _step of raw.table.view().writeFrames?.(found) ?? assert.fail());
+    assert.ok(found.equals(expected.finish()));
+  });
+}
 
 test("a long text stays a tree, so that a view of it holds no second copy", () => {
   const [changed, loaded] = [open(64 * MIB), open(0)];

@@ -41,6 +41,18 @@ async function fillArchive(world: Machines, shardId: number, megabytes: number):
   }
 }
 
+/** Unlike BBR, CUBIC fills the queue of the line, in which the heartbeats wait, too. */
+function useCubic(world: Machines): void {
+  const cubic = 'ip route replace "$0" dev eth0 congctl cubic && exec "$@"';
+  for (const machine of world.all) machine.wrap("sh", "-c", cubic, machine.address.replace(/\d+$/, "0/24"));
+}
+
+/** The terms of the masters and of all shards. */
+async function termsOf(world: Machines): Promise<number[]> {
+  const { term } = await world.admin.detailed.status(LONG_TIMEOUT);
+  return [term, ...(await placesOf(world)).map(({ leaderTerm }) => leaderTerm)];
+}
+
 test("four machines 80 ms apart with 1 % loss serve for five minutes, and repair a loss", DISTANCE_TEST, (t) =>
   lossyRegions(t, { ...RUN, watchMs: 300_000 }),
 );
@@ -109,9 +121,7 @@ test("each of three sites is cut off and returns, and the voters span three site
 
 test("a snapshot of 100 MB on a link of 20 Mbit/s changes no leader and fails no call", DISTANCE_TEST, (t) =>
   withMachines(t, { ...OPTIONS, zones: ["a", "b", "c", "d"] }, async (world) => {
-    // Unlike BBR, CUBIC fills the queue of the line, in which the heartbeats wait, too.
-    const cubic = 'ip route replace "$0" dev eth0 congctl cubic && exec "$@"';
-    for (const machine of world.all) machine.wrap("sh", "-c", cubic, machine.address.replace(/\d+$/, "0/24"));
+    useCubic(world);
     await world.setLinks(() => ({ roundTripMs: 60 }));
     // The copy goes to the machine that has come last, and has the fewest replicas. Any other move would make the machines
     // uneven, and the masters would then move replicas and leaders on purpose.
@@ -130,15 +140,38 @@ test("a snapshot of 100 MB on a link of 20 Mbit/s changes no leader and fails no
     const { move } = await prepareCopy(world, shardId);
     await world.setLinks(() => ({ roundTripMs: 60, megabits: 20 }));
     const callers = await startCallers(t, world);
-    const terms = async () => [
-      (await world.admin.detailed.status(LONG_TIMEOUT)).term,
-      ...(await placesOf(world)).map(({ leaderTerm }) => leaderTerm),
-    ];
-    const [before, received, beganMs] = [await terms(), target.receivedBytes, performance.now()];
+    const [before, received, beganMs] = [await termsOf(world), target.receivedBytes, performance.now()];
     await move();
     t.diagnostic(`${target.receivedBytes - received} bytes in ${Math.round(performance.now() - beganMs)} ms`);
     assert.ok(target.receivedBytes - received > 100e6);
-    assert.deepEqual(await terms(), before);
+    assert.deepEqual(await termsOf(world), before);
+    assert.deepEqual(callers.failures.map(String), []);
+    await callers.verify(() => world.connect());
+  }),
+);
+
+test("a repair of 16 shards of 10 MB on links of 100 Mbit/s changes no leader and fails no call", DISTANCE_TEST, (t) =>
+  withMachines(t, { ...OPTIONS, zones: ["a", "b", "c", "d"] }, async (world) => {
+    useCubic(world);
+    await world.found(16);
+    await settle(world, { settleMs: 2_000 });
+    // Balancing would change leaders on purpose.
+    await world.admin.changeKeyspace("main", { place: ["balance=off"], ...LONG_TIMEOUT });
+    for (const { shardId } of await placesOf(world)) await fillArchive(world, shardId, 10);
+    await world.c.lose();
+    const callers = await startCallers(t, world);
+    await until("the loss is known", async () => {
+      await pause(500);
+      return (await placesOf(world)).every(({ state }) => state === "unplaceable");
+    });
+    await world.setLinks(() => ({ roundTripMs: 2, megabits: 100 }));
+    const [target, before, beganMs] = [world.machine(3), await termsOf(world), performance.now()];
+    target.serve();
+    await untilAll(world, "the replicas are repaired", ({ voters }) => voters.sort().join() === "0,1,3");
+    t.diagnostic(`${target.receivedBytes} bytes in ${Math.round(performance.now() - beganMs)} ms`);
+    // No transfer was repeated.
+    assert.ok(target.receivedBytes > 160e6 && target.receivedBytes < 230e6);
+    assert.deepEqual(await termsOf(world), before);
     assert.deepEqual(callers.failures.map(String), []);
     await callers.verify(() => world.connect());
   }),

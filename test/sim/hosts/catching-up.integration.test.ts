@@ -17,9 +17,13 @@ const VALUE = "x".repeat(100_000);
  * seconds, and the log behind that several round trips.
  */
 async function open(segmentBytes: number, config: Partial<ReplicaConfig>) {
-  const seen = { snapshots: 0, sent: 0, segments: 0, writes: 0 };
+  const seen = { snapshots: 0, sent: 0, segments: 0, writes: 0, newest: 0, begun: [] as string[] };
   const listeners = {
-    snapshotCreated: () => void seen.snapshots++,
+    snapshotCreated({ index }: { index: number }) {
+      seen.snapshots++;
+      seen.newest = index;
+    },
+    snapshotSendStarted: ({ index }: { index: number }) => void seen.begun.push(index > seen.newest ? "state" : "file"),
     snapshotSendCompleted: () => void seen.sent++,
   };
   const sim = await SimCluster.open({
@@ -75,6 +79,26 @@ for (const [what, afterWrites] of [
     sim.machine(1).stall(600_000);
     await write(550);
     assert.ok(seen.segments <= LIMITS.logSegmentsLive + 2, `${seen.segments} segments`);
+  });
+}
+
+for (const [what, writes, level, stallMs, expected] of [
+  ["the file, if few entries follow it", 90, 12, 0, ["file"]],
+  ["the current state, if many entries follow the file", 120, 12, 0, ["state"]],
+  ["the file, if a member may not accept a stream", 120, 11, 0, ["file"]],
+  ["the file after a stream has failed, because a file can be resumed", 120, 12, 120_000, ["state", "file"]],
+] as const) {
+  test(`a new member gets ${what}`, async (t) => {
+    const { sim, seen, write, join, gap } = await open(16 * MIB, {});
+    t.mock.method(sim.host(0).level, "of", () => level);
+    await write(writes);
+    await join();
+    while (seen.begun.length === 0) await sim.world.run(100);
+    sim.machine(1).stall(stallMs);
+    await sim.world.run(stallMs + 60_000);
+    assert.deepEqual([[...new Set(seen.begun)], seen.sent, gap()], [expected, 1, 0]);
+    const [leader, member] = [0, 1].map((number) => sim.host(number).getNodeHostInfo().clusterInfo[0]?.stateHash);
+    assert.ok(leader !== undefined && leader === member);
   });
 }
 
