@@ -36,8 +36,8 @@ import { DiskMirror } from "./disk-mirror.js";
 import { prefetchRecordsForEntries } from "./entry-prefetch.js";
 import { isRetiredBySplit } from "./formats/split.js";
 import {
-  EncodedObjectReader,
   createObjectCodec,
+  EncodedObjectReader,
   hashOfObject,
   latin1Of,
   ROW_CODEC,
