@@ -12,7 +12,7 @@ import { fieldsOf } from "../../shared/input/fields.js";
 import { isObject } from "../../shared/kinds.js";
 import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/types/ids.js";
 import type { MachineKind } from "../logdb/port.js";
-import { WritableSnapshotFile } from "../rsm/writable-snapshot-file.js";
+import { WritableSnapshotFile } from "../rsm/index.js";
 import { replaceFileDurably } from "./host-dir.js";
 
 /** The name of the file that holds an export's snapshot. */

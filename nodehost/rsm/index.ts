@@ -55,4 +55,4 @@ export {
 } from "./types.js";
 export { isKeyList } from "./watched-keys.js";
 export { WitnessRsm, witnessHasNoDataError } from "./witness.js";
-export { readChunks } from "./writable-snapshot-file.js";
+export { readChunks, WritableSnapshotFile } from "./writable-snapshot-file.js";

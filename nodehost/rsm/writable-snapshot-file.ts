@@ -7,7 +7,7 @@
  */
 import type { FileHandle, Files } from "../../shared/files/port.js";
 
-const SYNC_EVERY_BYTES = 1024 * 1024;
+const SYNC_EVERY_BYTES = 256 * 1024;
 const UNSYNCED_BYTES_MAX = 2 * 1024 * 1024;
 
 /** A snapshot file that is being written. It syncs in the background, so that little unsynced data piles up. */
