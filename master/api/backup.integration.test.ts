@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import { describe, it } from "node:test";
+import { NodeHost } from "../../nodehost/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
@@ -52,6 +53,16 @@ describe("backups", () => {
     const small = await ofMasters();
     assert.deepEqual(small.pruned, [], "a backup of shard 0 alone replaces no full one");
     assert.deepEqual([...(await ofMasters()).pruned], [path.basename(small.directory)]);
+
+    const open = t.mock.method(NodeHost, "open", () => Promise.reject(new Error("it does not start")));
+    const untested = await d.call(MASTER_SERVICE.runBackup, { directory: d.pathOf("untested") });
+    open.mock.restore();
+    assert.deepEqual(
+      untested.entries.map((e) => [e.checked, /it does not start/.test(e.error ?? "")]),
+      [0, 1, 2].map((shardId) => [shardId > 0, shardId === 0]),
+      "a failed test restore fails shard 0, and no other",
+    );
+    assert.ok(!(await readdir(untested.directory)).includes("shard-0"));
 
     const env = createRealEnv();
     for (const shardId of [0, 1]) {

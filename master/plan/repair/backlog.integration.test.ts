@@ -27,7 +27,7 @@ function firstBatch(world: World): number {
 
 for (const [name, load, limits, expected] of [
   ["tiny shards", { sizeBytes: 1_000 }, {}, 40],
-  ["shards of 1 MiB", { sizeBytes: MIB }, {}, 32],
+  ["shards of 8 MiB", { sizeBytes: 8 * MIB }, {}, 32],
   ["shards of unknown size", { sizeBytes: 0 }, {}, 8],
   ["shards that have outgrown their snapshots", { sizeBytes: 1_000, heapBytes: 50 * MIB }, {}, 8],
   ["tiny shards under an operator's limit per host", { sizeBytes: 1_000 }, { repairsPerHostMax: 3 }, 3],

@@ -259,11 +259,10 @@ for (const seed of seedsOf(3, 40)) {
     // The second change of a cached value leaves its page outdated.
     for (const key of times(200, () => pick(keys)))
       for (const { table } of [plain, raw]) for (const n of [1, 2]) put(table, key, { n });
-    const [expected, found] = [new ValueWriter(), new ValueWriter()];
-    for (const key of plain.table.keys("a", {}, Infinity))
-      assert.deepEqual(raw.table.get("a", key)?.state, plain.table.get("a", key)?.state);
-    for (const entry of plain.table.view()) writeEntryFrame(expected, entry);
+    const [expected, found, codec] = [new ValueWriter(), new ValueWriter(), createObjectCodec()];
     for (const _step of raw.table.view().writeFrames?.(found) ?? assert.fail());
+    for (const { prefix, key } of plain.table.view())
+      writeEntryFrame(expected, { prefix, key, value: codec.encode(plain.table.get(prefix, key) ?? assert.fail()) });
     assert.ok(found.equals(expected.finish()));
   });
 }

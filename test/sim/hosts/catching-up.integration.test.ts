@@ -82,21 +82,21 @@ for (const [what, afterWrites] of [
   });
 }
 
-for (const [what, writes, level, stallMs, expected] of [
+for (const [what, writes, level, failures, expected] of [
   ["the file, if few entries follow it", 90, 12, 0, ["file"]],
   ["the current state, if many entries follow the file", 120, 12, 0, ["state"]],
   ["the file, if a member may not accept a stream", 120, 11, 0, ["file"]],
-  ["the file after a stream has failed, because a file can be resumed", 120, 12, 120_000, ["state", "file"]],
+  ["the file after a stream has failed, because a file can be resumed", 120, 12, 1, ["state", "file"]],
 ] as const) {
   test(`a new member gets ${what}`, async (t) => {
     const { sim, seen, write, join, gap } = await open(16 * MIB, {});
     t.mock.method(sim.host(0).level, "of", () => level);
+    const send = t.mock.method(sim.host(0).parts.transport, "sendSnapshot");
+    if (failures > 0) send.mock.mockImplementationOnce(() => Promise.reject(new Error("connection lost")));
     await write(writes);
     await join();
-    while (seen.begun.length === 0) await sim.world.run(100);
-    sim.machine(1).stall(stallMs);
-    await sim.world.run(stallMs + 60_000);
-    assert.deepEqual([[...new Set(seen.begun)], seen.sent, gap()], [expected, 1, 0]);
+    await sim.world.run(60_000);
+    assert.deepEqual([seen.begun, seen.sent, gap()], [expected, 1, 0]);
     const [leader, member] = [0, 1].map((number) => sim.host(number).getNodeHostInfo().clusterInfo[0]?.stateHash);
     assert.ok(leader !== undefined && leader === member);
   });
