@@ -154,7 +154,7 @@ test("a repair of 16 shards of 10 MB on links of 100 Mbit/s changes no leader an
   withMachines(t, { ...OPTIONS, zones: ["a", "b", "c", "d"] }, async (world) => {
     useCubic(world);
     await world.found(16);
-    await settle(world, { settleMs: 2_000 });
+    await untilAll(world, "the shards are healthy", () => true);
     // Balancing would change leaders on purpose.
     await world.admin.changeKeyspace("main", { place: ["balance=off"], ...LONG_TIMEOUT });
     for (const { shardId } of await placesOf(world)) await fillArchive(world, shardId, 10);

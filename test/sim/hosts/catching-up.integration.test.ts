@@ -91,7 +91,7 @@ for (const [what, writes, level, failures, expected] of [
   test(`a new member gets ${what}`, async (t) => {
     const { sim, seen, write, join, gap } = await open(16 * MIB, {});
     t.mock.method(sim.host(0).level, "of", () => level);
-    const send = t.mock.method(sim.host(0).parts.transport, "sendSnapshot");
+    const send = t.mock.method(sim.host(0)["parts"].transport, "sendSnapshot");
     if (failures > 0) send.mock.mockImplementationOnce(() => Promise.reject(new Error("connection lost")));
     await write(writes);
     await join();
