@@ -153,6 +153,7 @@ test("a snapshot of 100 MB on a link of 20 Mbit/s changes no leader and fails no
 test("a repair of 16 shards of 10 MB on links of 100 Mbit/s changes no leader and fails no call", DISTANCE_TEST, (t) =>
   withMachines(t, { ...OPTIONS, zones: ["a", "b", "c", "d"] }, async (world) => {
     useCubic(world);
+    await world.setLinks(() => ({ roundTripMs: 2 }));
     await world.found(16);
     await untilAll(world, "the shards are healthy", () => true);
     // Balancing would change leaders on purpose.
@@ -162,7 +163,9 @@ test("a repair of 16 shards of 10 MB on links of 100 Mbit/s changes no leader an
     const callers = await startCallers(t, world);
     await until("the loss is known", async () => {
       await pause(500);
-      return (await placesOf(world)).every(({ state }) => state === "unplaceable");
+      const states = (await world.admin.hosts(LONG_TIMEOUT)).map(({ state }) => state);
+      assert.deepEqual(states.sort(), ["down", "up", "up"]);
+      return true;
     });
     await world.setLinks(() => ({ roundTripMs: 2, megabits: 100 }));
     const [target, before, beganMs] = [world.machine(3), await termsOf(world), performance.now()];
