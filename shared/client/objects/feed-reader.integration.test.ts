@@ -200,6 +200,51 @@ test("an idle feed yields a mark every `idleMs`, even if its watches keep waking
   assert.deepEqual(times, [0, 2_050, 4_100]);
 });
 
+test("with many shards, a watched change comes before the next poll, and an unwatched one with it", async () => {
+  let nowMs = 0;
+  const changedAtMs = new Map([
+    [7, 20],
+    [9, 30],
+  ]);
+  const fired = Promise.withResolvers<void>();
+  const asked: number[] = [];
+  const port = {
+    route: {
+      async call({ shardId }: { shardId: number }) {
+        asked.push(shardId);
+        const isChanged = nowMs >= (changedAtMs.get(shardId) ?? Infinity) && changedAtMs.delete(shardId);
+        const changes = isChanged ? [{ type: "note", key: `${shardId}`, removed: true }] : [];
+        const position = Uint8Array.of(changedAtMs.has(shardId) ? 1 : 2);
+        return { value: encodeValue({ changes, position, isAtEnd: true }, "page"), index: 1 };
+      },
+      // The watch of shard 9 lags.
+      async *watch(shardId: number) {
+        await (shardId === 7 && changedAtMs.has(7) ? fired.promise : new Promise(() => {}));
+        yield { value: Uint8Array.of(1), index: 1 };
+      },
+    },
+    successors: () => assert.fail(),
+    closed: new AbortController().signal,
+    shards: async () => Array.from({ length: 100 }, (_, at) => ({ shardId: at + 1, firstSlot: at, lastSlot: at })),
+    now: () => nowMs,
+    async sleep(ms: number) {
+      nowMs += ms;
+      assert.ok(nowMs < 60_000, "the feed yields too few batches");
+      fired.resolve();
+      await setImmediate();
+    },
+  };
+  const seen: unknown[] = [];
+  for await (const { changes, caughtUp } of new FeedReader(port, {}, false).batches()) {
+    if (seen.push([nowMs, asked.splice(0).length, caughtUp, ...changes.map(({ key }) => key)]) === 3) break;
+  }
+  assert.deepEqual(seen, [
+    [0, 100, true],
+    [50, 1, false, "7"],
+    [200, 100, true, "9"],
+  ]);
+});
+
 for (const code of ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_DEPLOYMENT_MISMATCH"] as const) {
   test(`after ${code}, as in a restore, the reader gets an error after which it tries again`, async () => {
     const gone = new OpError(code, "shard 1");

@@ -7,8 +7,8 @@
  * - The client has a position for every shard before the first change is delivered.
  * - A shard is asked for a page only after the reader has requested the next batch, and contributes at most one page to
  *   that batch.
- * - Watches on the shards only wake an idle feed: the changes themselves always come from pages, so none is lost if a
- *   watch fails.
+ * - Watches on the shards only tell when to read: the changes themselves always come from pages, so none is lost if a
+ *   watch fails. A batch is `caughtUp` only if it has read every shard, because a watch may lag.
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
@@ -53,6 +53,11 @@ const BACKLOG_BYTES = 48 * 1024 * 1024;
  * and grows with the number of shards.
  */
 const PAUSE_MS = { least: 50, perShard: 2 };
+/**
+ * Between two polls, watches report the shards that have changed, unless a batch has more changes than this share of the
+ * shards. Opening a watch costs more than a poll.
+ */
+const SPARSE_SHARE = 1 / 4;
 /** How often an idle feed checks whether the keyspace's set of shards has changed. The check sends no request. */
 const IDLE_CHECK_MS = 1_000;
 
@@ -177,7 +182,7 @@ export class FeedReader {
           yieldedMs = this.#port.now();
         }
         isDue = isIdle && (await this.#waitForChange(yieldedMs));
-        if (batch.caughtUp) await this.#pause(startMs);
+        if (batch.caughtUp) yield* this.#untilNextPoll(startMs, batch);
       }
     } catch (error) {
       if (signal.aborted) return;
@@ -188,7 +193,8 @@ export class FeedReader {
     }
   }
 
-  async #read(): Promise<FullRecordChangeBatch> {
+  /** Reads the next batch. With `skipsWatched`, leaves out the shards whose watches have reported no change. */
+  async #read(skipsWatched = false): Promise<FullRecordChangeBatch> {
     const batch = ++this.#batch;
     const isFirst = this.#positions.size === 0;
     const changes: FullRecordChange[] = [];
@@ -198,6 +204,7 @@ export class FeedReader {
     const answered: FeedShard[] = [];
     const isOpen = (shard: FeedShard): boolean =>
       batchOf(shard) < batch &&
+      !(skipsWatched && this.#watched.has(shard.shardId)) &&
       !answered.some((one) => one.firstSlot <= shard.lastSlot && shard.firstSlot <= one.lastSlot);
     let bytes = 0;
     const read = async (shard: FeedShard): Promise<void> => {
@@ -271,11 +278,26 @@ export class FeedReader {
     return feed;
   }
 
-  async #pause(startMs: number): Promise<void> {
+  /** Pauses after the poll that began at `startMs`. During a long pause, yields the changes that watches report. */
+  async *#untilNextPoll(startMs: number, last: ChangeBatch<unknown>): AsyncGenerator<FullRecordChangeBatch> {
+    const [port, { signal }] = [this.#port, this.#ended];
+    if (port.sleep === undefined) return;
     const pauseMs = Math.max(PAUSE_MS.least, PAUSE_MS.perShard * this.#shards.length);
     // The clock may have been set back.
-    const leftMs = pauseMs - Math.abs(this.#port.now() - startMs);
-    if (leftMs > 0) await this.#port.sleep?.(leftMs, this.#ended.signal);
+    const leftMs = (): number => pauseMs - Math.abs(port.now() - startMs);
+    let count = last.changes.length;
+    while (leftMs() > 2 * PAUSE_MS.least && count <= SPARSE_SHARE * this.#shards.length && !signal.aborted) {
+      this.#watchAll();
+      await port.sleep(PAUSE_MS.least, signal);
+      const batch = await this.#read(true);
+      count = batch.changes.length;
+      if (count > 0 && !signal.aborted) yield batch;
+    }
+    if (leftMs() > 0) await port.sleep(leftMs(), signal);
+  }
+
+  #watchAll(): void {
+    for (const shard of this.#shards) if (!this.#watched.has(shard.shardId)) void this.#watch(shard);
   }
 
   /**
@@ -286,7 +308,7 @@ export class FeedReader {
     if (this.#ended.signal.aborted) return false;
     this.#woken = new AbortController();
     const { signal } = this.#woken;
-    for (const shard of this.#shards) if (!this.#watched.has(shard.shardId)) void this.#watch(shard);
+    this.#watchAll();
     const { idleMs = Number.POSITIVE_INFINITY } = this.#options;
     // The clock may have been set back.
     for (let leftMs = idleMs - Math.abs(this.#port.now() - yieldedMs); leftMs > 0; leftMs -= IDLE_CHECK_MS) {
