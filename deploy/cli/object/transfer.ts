@@ -35,7 +35,8 @@ export async function exportObjects(
 ): Promise<void> {
   const { type, from, force } = flags;
   if (file !== undefined && (file === "" || existsSync(file))) {
-    throw invalidArgument(`file is ${JSON.stringify(file)}, expected the name of a new file`);
+    const problem = file === "" ? "" : ", which exists already";
+    throw invalidArgument(`file is ${JSON.stringify(file)}${problem}, expected the name of a new file`);
   }
   const progress = createProgressPrinter(call.output);
   let exported = 0;

@@ -22,17 +22,19 @@ const SILENT_TIMEOUTS = 20;
 
 /**
  * Returns the index up to which a replica compacts its log to keep only as much as its state is large (claim 1).
- * Undefined if the log cannot measure its entries.
+ * `replayBytes` is the cost of applying the whole log. Undefined if the log cannot measure its entries.
  */
 export function compactionIndexBySize(
   log: LogDiskUsageReporter,
   key: ReplicaKey,
   stateBytes: number,
+  replayBytes: number,
 ): Index | undefined {
   const index = log.compactionIndexFor?.(key, Math.max(KEPT_BYTES_MIN, stateBytes));
-  // The first entry of a long log always goes, so that a new member gets a snapshot. The whole history of a shard may be
-  // smaller than its state, but takes longer to apply.
-  return index === 0 ? Math.min(1, log.compactionIndexFor?.(key, KEPT_BYTES_MIN) ?? 0) : index;
+  if (index !== 0) return index;
+  // The first entry of a long or costly log always goes, so that a new member gets a snapshot. The whole history of a
+  // shard may be smaller than its state, as after an import, but takes longer to apply.
+  return replayBytes >= KEPT_BYTES_MIN ? 1 : Math.min(1, log.compactionIndexFor?.(key, KEPT_BYTES_MIN) ?? 0);
 }
 
 /**

@@ -46,3 +46,7 @@ test("a log that has a reader is snapshotted by its number of entries, not by it
   const query = (cluster: SimCluster) => cluster.world.until(cluster.host(0).queryRaftLog(SHARD, 1, 2, 100));
   assert.equal(await logAfter({}, query), "no snapshot");
 });
+
+test("a small log that is costly to apply loses its beginning, so that a new member gets a snapshot", async () => {
+  assert.equal(await logAfter({ entryCompression: "snappy" }), "compacted");
+});

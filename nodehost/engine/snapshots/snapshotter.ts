@@ -454,7 +454,8 @@ export class Snapshotter {
     if (config.disableAutoCompaction) return 0;
     const byCount = meta.index - config.compactionOverhead;
     if (isSnapshotSettingUserSpecified(config, "compactionOverhead")) return byCount;
-    const bySize = compactionIndexBySize(this.#deps.logDb, this.#replica, this.#stateBytes(meta)) ?? byCount;
+    const bySize =
+      compactionIndexBySize(this.#deps.logDb, this.#replica, this.#stateBytes(meta), this.#replayBytes()) ?? byCount;
     return Math.min(bySize, this.hasLogReader ? byCount : meta.index);
   }
 
