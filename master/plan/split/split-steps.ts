@@ -1,8 +1,10 @@
 /**
  * Continues the split of a parent shard into two children (docs/internals/splitting.md). The parent is frozen, which
  * means that it serves no calls, while the children are created, or only while prepared children are completed.
- * The split is "published" when shard 0 gives the parent's hash slots, and thus its keys, to the children. The children then thaw (begin to serve), and the parent
- * retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues where its
+ * The split is "published" when shard 0 gives the parent's hash slots, and thus its keys, to the children. The children
+ * then thaw (begin to serve), and the parent retires.
+ *
+ * Each step follows from shard 0 and from what replicas report, so a new leading master continues where its
  * predecessor stopped.
  *
  * Invariants: a parent is told to thaw only after shard 0 has recorded that the split is aborted. Children are told to

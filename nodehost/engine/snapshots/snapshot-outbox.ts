@@ -1,6 +1,7 @@
 /**
  * Sends the snapshots of one replica: the newest snapshot file, or a stream of the current state, which is read while
- * the state machine writes it. An on-disk state machine is always streamed. log-retention.ts keeps the entries that the receiver needs after the snapshot.
+ * the state machine writes it. An on-disk state machine is always streamed. log-retention.ts keeps the entries that the
+ * receiver needs after the snapshot.
  */
 
 import { errorText, hasErrorCode, OpError } from "../../../shared/errors.js";

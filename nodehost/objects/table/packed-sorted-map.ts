@@ -34,7 +34,8 @@ import {
 } from "./page.js";
 
 /**
- * The maximum size of a page, which is also the end of a size class. Larger pages take longer to replace. Smaller ones need more memory, because each has
+ * The maximum size of a page. It must be the upper end of one of the pool's size classes, so that a page that grows in
+ * place never exceeds it. Larger pages take longer to replace. Smaller ones need more memory, because each has
  * about 170 bytes of bookkeeping in the heap.
  */
 const PAGE_BYTES = 8 * 1024;
