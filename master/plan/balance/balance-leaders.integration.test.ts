@@ -87,6 +87,25 @@ test("while repairs run, a shard that waits for its own keeps its leader", () =>
   assert.deepEqual([world.state.operations.size, leaders(world).get("h2")], [1, 12]);
 });
 
+test("a replacement host gets its first leaders only after its repairs", () => {
+  const world = ready();
+  world.run(60_000);
+  world.kill(1);
+  // The repair of one shard waits for its new member, and all others finish.
+  const [stuck] = world.shards.keys();
+  const execute = world.execute.bind(world);
+  world.execute = (host, request) =>
+    request.action.kind === "join" && request.shardId === stuck
+      ? { requestId: request.requestId, hostId: host.hostId, ok: true, code: "", detail: "" }
+      : execute(host, request);
+  world.run(2 * CONFIG.timing.downMs);
+  world.hosts.set("h4", new WorldHost("h4"));
+  world.run(CONFIG.coldMs + 10_000);
+  assert.deepEqual([world.state.operations.size, leaders(world).get("h4") ?? 0], [1, 0]);
+  world.execute = execute;
+  assert.ok(world.runUntil(() => world.state.operations.size === 0 && (leaders(world).get("h4") ?? 0) > 0, 300_000));
+});
+
 test("a new leader stays until the former leader has reported whether a program chose it", () => {
   const world = ready();
   world.run(60_000);

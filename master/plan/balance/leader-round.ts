@@ -131,6 +131,8 @@ export class LeaderRound {
     if (facts.leader === undefined || isLeaderStalled(facts)) return CHANGING;
     // A new leader must itself miss a lost member for a while before it counts as lost, which would delay the repair.
     if (ctx.repairsOpen > 0 && facts.members.some(({ lost }) => lost)) return CHANGING;
+    // A replacement host has never run a leader's code, and is busy with loading snapshots, so its calls would stall.
+    if (ctx.repairsOpen > 0 && ctx.incoming(to) > 0 && ctx.leaderCount(to) === 0) return CHANGING;
     if (hasOverloadedLogs(ctx, facts)) return "overloaded hosts write their logs too slowly for an election";
     const member = facts.voters.find(({ hostId }) => hostId === to);
     return member === undefined || findConcernBarringMemberAsLeader(ctx, facts, member, "balance") !== undefined
