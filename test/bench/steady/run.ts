@@ -43,7 +43,11 @@ export interface Figures {
 const CALLERS = 256;
 const CREATE_BATCH_SIZE = 20_000;
 const WARMUP_MS = 10_000;
-const MAXIMUM_MS = 10_000;
+/**
+ * The throughput is measured for at least `ms`, and until this `share` of the accounts has changed. Each shard saves a
+ * snapshot about that often, and all shards at similar times. So a shorter period could have all snapshots or none.
+ */
+const MAXIMUM = { ms: 10_000, share: 0.15 };
 /** A prime, so that the calls reach all accounts. */
 export const STRIDE = 7_919;
 /** One in this many accounts is checked. */
@@ -102,7 +106,7 @@ async function measure(subject: Subject, directory: string, options: SteadyOptio
     await inTurn(async () => {
       note(`${CALLERS} callers`);
       await accounts.depositFor(WARMUP_MS);
-      maxima.push(await accounts.depositFor(MAXIMUM_MS));
+      maxima.push(await accounts.depositFor(MAXIMUM.ms, MAXIMUM.share * objects));
       memoryMiB ||= Math.max(...subject.pids().map(privateMiB));
       phases.push(...(await underLoad(subject, accounts, directory, options)));
       note("restart");
@@ -170,11 +174,11 @@ class Accounts {
   }
 
   /** A closed loop. Resolves to the calls a second. */
-  async depositFor(forMs: number): Promise<number> {
+  async depositFor(forMs: number, callsMin = 0): Promise<number> {
     const beganMs = performance.now();
     let calls = 0;
     const caller = async (): Promise<void> => {
-      for (; performance.now() < beganMs + forMs; calls += 1) await this.deposit();
+      for (; performance.now() < beganMs + forMs || calls < callsMin; calls += 1) await this.deposit();
     };
     await Promise.all(Array.from({ length: CALLERS }, caller));
     return (1_000 * calls) / (performance.now() - beganMs);
