@@ -27,10 +27,6 @@ test("keys are returned in order from any key on, across chunks", () => {
     for (const first of ["", key, sorted.at(-1) ?? "", "\u00ff\u00ff\u00ff"]) {
       const expected = sorted.filter((other) => other >= first);
       assert.deepEqual([...order.within({ from: first })], expected, `from ${JSON.stringify(first)} at step ${step}`);
-      assert.equal(
-        order.floor(first),
-        sorted.findLast((other) => other <= first),
-      );
     }
   }
   for (const key of model) order.delete(key);

@@ -40,13 +40,6 @@ export class SortedKeys {
     if (chunk.length === 0) this.#chunks.splice(at, 1);
   }
 
-  /** Returns the last key that is not greater than `limit`. */
-  floor(limit: string): string | undefined {
-    const chunk = this.#chunks[this.#chunkOf(limit)] ?? [];
-    const place = placeOf(limit, chunk);
-    return chunk[place] === limit ? chunk[place] : chunk[place - 1];
-  }
-
   /** Yields the keys in the range. The set must not change during the iteration. */
   *within({ from = "", to, reverse = false }: KeyRange): Generator<string> {
     const chunks = this.#chunks;

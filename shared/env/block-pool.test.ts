@@ -87,7 +87,7 @@ test("a block cannot be released twice", () => {
 });
 
 test("the blocks of the thread count as heap, until their owner is garbage collected", async () => {
-  const blocks = new Map(Array.from({ length: 8_192 }, (_, at) => [at, threadBlockPool.allocate(8_192)]));
+  const blocks = Array.from({ length: 8_192 }, () => threadBlockPool.allocate(8_192));
   threadBlockPool.releaseWith({}, blocks);
   assert.ok(Math.min(realHeap.usedBytes?.() ?? 0, realHeap.pageBytes?.() ?? 0) > 64 * MIB);
   await eventually("the release", () => {

@@ -134,7 +134,7 @@ export class BlockPool {
   readonly #classes = Array.from({ length: BLOCK_BYTES_MAX / CLASS_BYTES }, (_, at) => {
     return new SizeClass((at + 1) * CLASS_BYTES);
   });
-  readonly #abandoned = new FinalizationRegistry<Map<unknown, Block>>((blocks) => this.releaseAll(blocks));
+  readonly #abandoned = new FinalizationRegistry<Block[]>((blocks) => this.releaseAll(blocks));
   /** `slabBytes` after the last call of `compact`. */
   #compactedSlabBytes = 0;
   readonly #smallBytes: number;
@@ -172,14 +172,13 @@ export class BlockPool {
     this.bytes -= block.length;
   }
 
-  /** Releases the blocks of a map, and empties it. */
-  releaseAll(blocks: Map<unknown, Block>): void {
-    for (const block of blocks.values()) this.release(block);
-    blocks.clear();
+  /** Releases the blocks of a list, and empties it. */
+  releaseAll(blocks: Block[]): void {
+    for (const block of blocks.splice(0)) this.release(block);
   }
 
-  /** Releases the blocks that are still in the map when `owner` is garbage collected, so that none can leak. */
-  releaseWith(owner: object, blocks: Map<unknown, Block>): void {
+  /** Releases the blocks that are still in the list when `owner` is garbage collected, so that none can leak. */
+  releaseWith(owner: object, blocks: Block[]): void {
     this.#abandoned.register(owner, blocks);
   }
 

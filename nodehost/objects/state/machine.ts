@@ -214,7 +214,7 @@ const WORK_HEAP_BYTES = 300;
  * object had to be decoded or created, because that makes an outcome ten times slower to apply. Higher values would
  * cause more snapshots, and so shorten restarts.
  */
-const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
+const REPLAY = { outcomeBytes: 64, coldBytes: 1_536 };
 
 /**
  * The state machine of an object shard, with all its logic. Subclasses only decide whether its tables are in memory or

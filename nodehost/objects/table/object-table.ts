@@ -20,6 +20,7 @@ import { type BlockPool, threadBlockPool } from "../../../shared/env/block-pool.
 import type { ValueWriter } from "../../../shared/objects/value.js";
 import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { heapPageGapBytesPerValue } from "../../../shared/types/heap.js";
+import { FilteredMap } from "./filtered-map.js";
 import { Footprints, type MemoryFootprint } from "./footprints.js";
 import { PackedSortedMap, type PagesView } from "./packed-sorted-map.js";
 import { hashOfName, nameOfKey, PageReader, type RawEntry } from "./page.js";
@@ -106,7 +107,7 @@ class Prefix<Value> {
    * The values that are cached, or too large for a page. If a key has both a `Slot` here and an entry in the pages, the
    * slot has the current value.
    */
-  readonly items = new Map<string, Item<Value>>();
+  readonly items = new FilteredMap<Item<Value>>();
   /** The keys that have no entry in the pages. */
   readonly unpaged = new SortedKeys();
   count = 0;

@@ -12,7 +12,7 @@
  *   as the entries that change, and at most one more copy of the map.
  */
 import { assert, defined } from "../../../shared/assert.js";
-import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
+import { type KeyRange, takeFirstKeys } from "../../../shared/collections/sorted-keys.js";
 import type { Block, BlockPool } from "../../../shared/env/block-pool.js";
 import {
   allEntriesOf,
@@ -26,17 +26,19 @@ import {
   joinEntries,
   keyAt,
   moveEntryEnd,
+  nameAt,
   nameOfKey,
   type Page,
   PageWriter,
   type RawEntry,
   searchPage,
 } from "./page.js";
+import { PageBounds } from "./page-bounds.js";
 
 /**
  * The maximum size of a page. It must be the upper end of one of the pool's size classes, so that a page that grows in
  * place never exceeds it. Larger pages take longer to replace. Smaller ones need more memory, because each has
- * about 170 bytes of bookkeeping in the heap.
+ * about 120 bytes of bookkeeping in the heap.
  */
 const PAGE_BYTES = 8 * 1024;
 /** A smaller page is merged with a neighbor if both fit into one page. */
@@ -52,7 +54,8 @@ const NO_PAGE: Page = { slab: Buffer.alloc(0), start: 0, length: 0 };
 interface Position {
   readonly key: string;
   readonly name: string;
-  readonly bound: string;
+  /** The page's position among the pages. */
+  readonly at: number;
   /** Undefined if the map is empty. */
   readonly page: Block | undefined;
   readonly index: number;
@@ -64,9 +67,9 @@ interface Position {
 /** A sorted map from string keys to small byte values. */
 export class PackedSortedMap {
   readonly #pool: BlockPool;
-  readonly #bounds = new SortedKeys();
-  /** The pages by their lower bounds. */
-  readonly #pages = new Map<string, Block>();
+  readonly #bounds = new PageBounds();
+  /** The pages, in the order of their bounds. */
+  readonly #pages: Block[] = [];
   /** The page that `append` is filling. It is not in `#pages` yet. */
   #appended: PageWriter | undefined;
   /** The highest key that was ever set. Undefined if there is none, or if it is the last key of `#appended`. */
@@ -166,19 +169,21 @@ export class PackedSortedMap {
   /** Yields the keys in the range. The map must not change during the iteration. */
   *keys({ from = "", to, reverse = false }: KeyRange): Generator<string> {
     this.endAppending();
-    for (const bound of this.#bounds.within({ from: this.#bounds.floor(from), to, reverse })) {
-      const page = this.#pageAt(bound);
-      const first = searchPage(page, nameOfKey(from));
-      const end = to === undefined ? entryCountOf(page) : searchPage(page, nameOfKey(to));
+    const [fromName, toName] = [nameOfKey(from), to && nameOfKey(to)];
+    const lowest = this.#bounds.find(fromName);
+    const highest = toName === undefined ? this.#pages.length - 1 : this.#bounds.find(toName);
+    for (let at = lowest; at <= highest; at++) {
+      const page = this.#pages[reverse ? lowest + highest - at : at] ?? NO_PAGE;
+      const first = searchPage(page, fromName);
+      const end = toName === undefined ? entryCountOf(page) : searchPage(page, toName);
       for (let i = first; i < end; i++) yield keyAt(page, reverse ? first + end - 1 - i : i);
     }
   }
 
   /** Returns the page that would hold the key, and the range of keys that belong into that page. */
-  pageOf(key: string): { readonly page: Page; readonly from: string; readonly to: string | undefined } {
-    const { page = NO_PAGE, bound } = this.#find(key);
-    const [, to] = this.#bounds.within({ from: bound });
-    return { page, from: bound, to };
+  pageOf(key: string): { readonly page: Page; readonly from: string | undefined; readonly to: string | undefined } {
+    const { page = NO_PAGE, at } = this.#find(key);
+    return { page, from: this.#bounds.keyAt(at), to: this.#bounds.keyAt(at + 1) };
   }
 
   /** Returns a point-in-time view of the pages, which must be closed. */
@@ -199,9 +204,8 @@ export class PackedSortedMap {
   }
 
   #addLastPage(page: Page): void {
-    const bound = this.#pages.size === 0 ? "" : keyAt(page, 0);
-    this.#setPage(bound, [allEntriesOf(page)]);
-    this.#mergeIfSmall(bound);
+    this.#insertPage(this.#pages.length, allEntriesOf(page));
+    this.#mergeIfSmall(this.#pages.length - 1);
   }
 
   #saveForViews(key: string): void {
@@ -217,73 +221,79 @@ export class PackedSortedMap {
     if (this.#isReleased) this.release();
   }
 
-  #pageAt(bound: string): Block {
-    return defined(this.#pages.get(bound), "every bound has a page");
-  }
-
   #find(key: string): Position {
     this.endAppending();
     if (this.#found?.key === key) return this.#found;
     const name = nameOfKey(key);
-    const bound = this.#bounds.floor(key);
-    const page = bound === undefined ? undefined : this.#pageAt(bound);
+    const at = this.#bounds.find(name);
+    const page = this.#pages[at];
     const index = searchPage(page ?? NO_PAGE, name);
     const isPresent = page !== undefined && index < entryCountOf(page) && compareName(page, index, name) === 0;
     const valueAt = isPresent ? entryStartOf(page, index) - page.start + name.length + 1 : 0;
     const valueLength = isPresent ? entryStartOf(page, index + 1) - page.start - valueAt : undefined;
-    this.#found = { key, name, bound: bound ?? "", page, index, valueAt, valueLength };
+    this.#found = { key, name, at, page, index, valueAt, valueLength };
     return this.#found;
   }
 
   /** Puts the entry of the page `entry`, if it has one, in the place of the found key's entry, if that exists. */
-  #replaceEntry({ bound, page: found, index, valueLength }: Position, entry: Page): void {
-    const page = found ?? NO_PAGE;
+  #replaceEntry({ at, page, index, valueLength }: Position, entry: Page): void {
+    if (page === undefined) {
+      this.#addLastPage(entry);
+      return;
+    }
     const after = { page, from: valueLength === undefined ? index : index + 1, to: entryCountOf(page) };
-    const changed = this.#setPage(bound, [{ page, from: 0, to: index }, allEntriesOf(entry), after]);
-    if (changed.length > PAGE_BYTES) this.#split(bound, changed);
-    else if (changed.length < page.length) this.#mergeIfSmall(bound);
+    const changed = this.#setPage(at, [{ page, from: 0, to: index }, allEntriesOf(entry), after]);
+    if (changed.length > PAGE_BYTES) this.#split(at, changed);
+    else if (changed.length < page.length) this.#mergeIfSmall(at);
   }
 
   /** Splits a page into two of about the same size. */
-  #split(bound: string, page: Block): void {
+  #split(at: number, page: Block): void {
     const count = entryCountOf(page);
     let middle = 1;
     while (entryStartOf(page, middle) < (page.start + entryStartOf(page, count)) / 2) middle += 1;
-    this.#setPage(keyAt(page, middle), [{ page, from: middle, to: count }]);
-    this.#setPage(bound, [{ page, from: 0, to: middle }]);
+    this.#insertPage(at + 1, { page, from: middle, to: count });
+    this.#setPage(at, [{ page, from: 0, to: middle }]);
   }
 
   /** An empty page fits into any neighbor, so it is always merged, unless it is the only page. */
-  #mergeIfSmall(bound: string): void {
-    const { length } = this.#pageAt(bound);
+  #mergeIfSmall(at: number): void {
+    const { length } = this.#pageAt(at);
     if (length >= SMALL_PAGE_BYTES) return;
-    const [previous] = this.#bounds.within({ to: bound, reverse: true });
-    const [, next] = this.#bounds.within({ from: bound });
-    const fitsWith = (other: string): boolean => length + this.#pageAt(other).length <= PAGE_BYTES;
-    if (previous !== undefined && fitsWith(previous)) this.#merge(previous, bound);
-    else if (next !== undefined && fitsWith(next)) this.#merge(bound, next);
-    else if (length === 0) this.#deletePage(bound);
+    const fitsWith = (other: Block | undefined): boolean => other !== undefined && length + other.length <= PAGE_BYTES;
+    if (fitsWith(this.#pages[at - 1])) this.#mergeWithNext(at - 1);
+    else if (fitsWith(this.#pages[at + 1])) this.#mergeWithNext(at);
+    else if (length === 0) this.#deletePage(at);
   }
 
-  #merge(lower: string, upper: string): void {
-    this.#setPage(lower, [allEntriesOf(this.#pageAt(lower)), allEntriesOf(this.#pageAt(upper))]);
-    this.#deletePage(upper);
+  #mergeWithNext(at: number): void {
+    this.#setPage(at, [allEntriesOf(this.#pageAt(at)), allEntriesOf(this.#pageAt(at + 1))]);
+    this.#deletePage(at + 1);
   }
 
-  /** Adds or replaces the page at a bound. The ranges may refer to the page that is replaced. */
-  #setPage(bound: string, ranges: readonly EntryRange[]): Block {
-    const [old, page] = [this.#pages.get(bound), joinEntries(this.#pool, ranges)];
-    this.#pages.set(bound, page);
-    if (old === undefined) this.#bounds.add(bound);
-    else this.#pool.release(old);
+  #pageAt(at: number): Block {
+    return defined(this.#pages[at], "every bound has a page");
+  }
+
+  #insertPage(at: number, range: EntryRange): void {
+    this.#bounds.insert(at, at === 0 ? "" : nameAt(range.page, range.from));
+    this.#pages.splice(at, 0, joinEntries(this.#pool, [range]));
+    this.#found = undefined;
+  }
+
+  /** Replaces a page. The ranges may refer to the page that is replaced. */
+  #setPage(at: number, ranges: readonly EntryRange[]): Block {
+    const page = joinEntries(this.#pool, ranges);
+    this.#pool.release(this.#pageAt(at));
+    this.#pages[at] = page;
     this.#found = undefined;
     return page;
   }
 
-  #deletePage(bound: string): void {
-    this.#pool.release(this.#pageAt(bound));
-    this.#pages.delete(bound);
-    this.#bounds.delete(bound);
+  #deletePage(at: number): void {
+    this.#pool.release(this.#pageAt(at));
+    this.#pages.splice(at, 1);
+    this.#bounds.delete(at);
   }
 }
 

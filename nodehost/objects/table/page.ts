@@ -79,16 +79,21 @@ export function compareName(page: Page, index: number, name: string): number {
 }
 
 export function keyAt(page: Page, index: number): string {
-  return keyFrom(page.slab, entryStartOf(page, index));
+  return keyOfName(nameAt(page, index));
 }
 
-function keyFrom(slab: Uint8Array, at: number): string {
-  return keyOfName(copyOfBytes(slab, at, nameEndOf(slab, at)).toString("latin1"));
+export function nameAt(page: Page, index: number): string {
+  return nameFrom(page.slab, entryStartOf(page, index));
 }
 
+function nameFrom(slab: Uint8Array, at: number): string {
+  return copyOfBytes(slab, at, nameEndOf(slab, at)).toString("latin1");
+}
+
+/** For the few bytes of one entry, a loop is faster than a native call on resizable memory. */
 export function copyOfBytes(slab: Uint8Array, from: number, to: number): Buffer {
   const bytes = Buffer.allocUnsafe(to - from);
-  copy.call(slab, bytes, 0, from, to);
+  for (let at = from; at < to; at++) bytes[at - from] = slab[at] as number;
   return bytes;
 }
 
@@ -178,7 +183,7 @@ export class PageWriter {
 
   /** Returns the key of the last entry. */
   lastKey(): string {
-    return keyFrom(this.#bytes, this.#ends.at(-2) ?? 0);
+    return keyOfName(nameFrom(this.#bytes, this.#ends.at(-2) ?? 0));
   }
 
   addRange({ page, from, to }: EntryRange): this {
@@ -300,7 +305,7 @@ export function nameBytesOf(key: string): number {
   return bytes;
 }
 
-function keyOfName(name: string): string {
+export function keyOfName(name: string): string {
   return isPrintable(name) ? name : name.replace(ESCAPE, unescapeUnit);
 }
 
