@@ -47,7 +47,7 @@ const flags = read<Flags>(
     .option("--seconds <n>", "length of the rest", positive, 10)
     .option("--repeat <n>", "rounds of that work and of the restart, on the same data", positive, 1)
     .option("--build <build>", "measure the servers of a built checkout or the previous release, 0868bf46a")
-    .option("--against <build>", "also measure that build, in alternating rounds")
+    .option("--against <build>", "also measure that build, in alternating turns")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   ({ rows, systems, megabytes, writes, against }) =>
     (against !== undefined && megabytes ? "--against does not work with --megabytes" : undefined) ??

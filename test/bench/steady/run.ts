@@ -21,7 +21,7 @@ export interface SteadyOptions {
   readonly restMs: number;
   readonly under: string;
   readonly note: (text: string) => void;
-  /** Runs the import, or one round. Systems that are compared take turns here. */
+  /** Runs one step of the measurement. Systems that are compared take turns here. */
   readonly inTurn?: <T>(work: () => Promise<T>) => Promise<T>;
 }
 
@@ -44,10 +44,11 @@ const CALLERS = 256;
 const CREATE_BATCH_SIZE = 20_000;
 const WARMUP_MS = 10_000;
 /**
- * The throughput is measured for at least `ms`, and until this `share` of the accounts has changed. Each shard saves a
- * snapshot about that often, and all shards at similar times. So a shorter period could have all snapshots or none.
+ * The throughput is the mean of many short turns, so that a drift of the machine hits all compared builds alike. Together
+ * they are long enough for each shard to save a snapshot. Shards do that at similar times, so a short measurement would
+ * have all snapshots or none.
  */
-const MAXIMUM = { ms: 10_000, share: 0.15 };
+const MAXIMUM = { turns: 40, ms: 1_000 };
 /** A prime, so that the calls reach all accounts. */
 export const STRIDE = 7_919;
 /** One in this many accounts is checked. */
@@ -103,12 +104,14 @@ async function measure(subject: Subject, directory: string, options: SteadyOptio
   const maxima: number[] = [];
   const restartsMs: number[] = [];
   for (let round = 0; round < options.rounds; round++) {
+    note(`${CALLERS} callers`);
+    await inTurn(() => accounts.depositFor(WARMUP_MS));
+    let sum = 0;
+    for (let turn = 0; turn < MAXIMUM.turns; turn++) sum += await inTurn(() => accounts.depositFor(MAXIMUM.ms));
+    maxima.push(sum / MAXIMUM.turns);
+    memoryMiB ||= Math.max(...subject.pids().map(privateMiB));
+    phases.push(...(await inTurn(() => underLoad(subject, accounts, directory, options))));
     await inTurn(async () => {
-      note(`${CALLERS} callers`);
-      await accounts.depositFor(WARMUP_MS);
-      maxima.push(await accounts.depositFor(MAXIMUM.ms, MAXIMUM.share * objects));
-      memoryMiB ||= Math.max(...subject.pids().map(privateMiB));
-      phases.push(...(await underLoad(subject, accounts, directory, options)));
       note("restart");
       const restart = await subject.kill();
       const beganMs = performance.now();
@@ -174,11 +177,11 @@ class Accounts {
   }
 
   /** A closed loop. Resolves to the calls a second. */
-  async depositFor(forMs: number, callsMin = 0): Promise<number> {
+  async depositFor(forMs: number): Promise<number> {
     const beganMs = performance.now();
     let calls = 0;
     const caller = async (): Promise<void> => {
-      for (; performance.now() < beganMs + forMs || calls < callsMin; calls += 1) await this.deposit();
+      for (; performance.now() < beganMs + forMs; calls += 1) await this.deposit();
     };
     await Promise.all(Array.from({ length: CALLERS }, caller));
     return (1_000 * calls) / (performance.now() - beganMs);
