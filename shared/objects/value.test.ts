@@ -51,3 +51,15 @@ test("property names with the same length, first byte and last byte are told apa
   assert.equal(new ValueReader(Buffer.from("\x03abc")).key(), "abc");
   assert.throws(() => new ValueReader(Buffer.from("\x03ab")).key(), MalformedError);
 });
+
+test("skipping a short string in a container rejects what reading it rejects", () => {
+  const whole = Buffer.from(encodeValue({ ninechars: "a", b: ["", "c"], d: "e" }, ""));
+  const reserved = Buffer.from(whole.toString("latin1").replace("ninechars", "__proto__"), "latin1");
+  const r = new ValueReader(whole);
+  r.skipValue();
+  r.end();
+  for (const bytes of [reserved, ...Array.from(whole.keys(), (length) => whole.subarray(0, length))]) {
+    assert.throws(() => decodeValue(bytes), MalformedError);
+    assert.throws(() => new ValueReader(bytes).skipValue(), MalformedError);
+  }
+});

@@ -747,15 +747,34 @@ export class ValueReader {
     const count = this.count();
     let bytes = MIN_HEAP_BYTES.container + MIN_HEAP_BYTES.part * count;
     for (let left = count; left > 0; left--) {
+      const textBytes = tag === ValueTag.Map ? -1 : this.#skipShortText(isRecord);
+      if (textBytes >= 0) {
+        bytes += MIN_HEAP_BYTES.header + (textBytes >> 1);
+        continue;
+      }
       if (isRecord) this.#skipKey();
       else if (tag === ValueTag.Map) bytes += this.skipValue(depth + 1);
-      // Strings and integers are most values, and V8 does not inline the recursive call.
+      // Integers are common too, and V8 does not inline the recursive call.
       const partTag = this.u8();
-      if (partTag === ValueTag.Text) bytes += this.#skipText();
-      else if (partTag === ValueTag.Integer) this.varint();
+      if (partTag === ValueTag.Integer) this.varint();
       else if (partTag !== ValueTag.Hole || tag !== ValueTag.Array) bytes += this.#skipContent(partTag, depth + 1);
     }
     return bytes;
+  }
+
+  /**
+   * A shortcut for the most common part of a container: a short string, after a short key if `hasKey` is set. Returns the
+   * string's length. Returns -1 and skips nothing for any other part.
+   */
+  #skipShortText(hasKey: boolean): number {
+    const bytes = this.#bytes;
+    const keyLength = hasKey ? (bytes[this.#at] ?? 0) : -1;
+    const tagAt = this.#at + 1 + keyLength;
+    if (keyLength > 0x7f || keyLength === "__proto__".length || bytes[tagAt] !== ValueTag.Text) return -1;
+    const length = bytes[tagAt + 1] ?? 0;
+    if (length > 2 * MIN_HEAP_BYTES.header || tagAt + 2 + length > bytes.length) return -1;
+    this.#at = tagAt + 2 + length;
+    return length;
   }
 
   #skipKey(): void {

@@ -21,7 +21,7 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import { successorKey } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS_MARKER } from "../../../shared/objects/port.js";
-import { type PlainObjectOrArray, readStateRoot, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { readStateRoot, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { HASH_IN_STEPS, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
@@ -99,7 +99,7 @@ import {
   type SplitState,
 } from "./formats/split.js";
 import { readChanges } from "./formats/state-changes.js";
-import { EncodedObjectReader, encodedContentOf, StoredObject } from "./formats/stored-object.js";
+import { EncodedObjectReader, encodedContentOf, isEncoded, StoredObject } from "./formats/stored-object.js";
 import { isEffectOrResult, TaskKind } from "./formats/task.js";
 import { type EventLoopStall, GiveUpCause, readEffectAttemptBatch } from "./formats/task-changes.js";
 import { isPausedAfterRestore, shardLifecycleStateOf } from "./shard-state.js";
@@ -211,10 +211,14 @@ const WORK_HEAP_BYTES = 300;
 /**
  * Weights for estimating the cost of replaying the log, which decides when the next snapshot is taken. The cost is in
  * bytes: the size of the entries, plus `outcomeBytes` for each outcome. `coldBytes` is added too if the outcome's
- * object had to be decoded or created, because that makes an outcome ten times slower to apply. Higher values would
- * cause more snapshots, and so shorten restarts.
+ * object had to be decoded or created, because that makes an outcome much slower to apply. Higher values would cause
+ * more snapshots, and so shorten restarts.
+ *
+ * `entryBytes` stands for finding, reading and checking an entry, which outweighs the one or two outcomes that it has
+ * under a moderate load. It counts only for entries with such cold objects. Other shards have a small state or keep it
+ * on disk, so they restart quickly, and `snapshotEntries` bounds their log.
  */
-const REPLAY = { outcomeBytes: 64, coldBytes: 1_536 };
+const REPLAY = { outcomeBytes: 64, coldBytes: 512, entryBytes: 4_096 };
 
 /**
  * The state machine of an object shard, with all its logic. Subclasses only decide whether its tables are in memory or
@@ -549,9 +553,11 @@ export abstract class BaseObjectMachine {
     this.#replayBytes += entry.count * REPLAY.outcomeBytes;
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
+    const { coldChanges } = this.#memory.objects;
     for (let position = 0; position < entry.count; position++) {
       if (!entry.next(perform)) refused = pushOrCreate(refused, position);
     }
+    if (this.#memory.objects.coldChanges > coldChanges) this.#replayBytes += REPLAY.entryBytes;
     return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
   }
 
@@ -1064,11 +1070,11 @@ function readState(
   before: StoredObject | undefined,
   reader: ValueReader,
   end: number,
-): PlainObjectOrArray | string {
+): StoredObject["content"] {
   if (stateChange === StateChangeKind.Whole) return encodedContentOf(reader.peek(end)) ?? readStateRoot(reader);
   if (stateChange !== StateChangeKind.Changed || before === undefined)
     throw new MalformedError(`change ${stateChange} does not fit the state`);
-  const patched = typeof before.content === "string" ? patchState(before.content, reader, end) : undefined;
+  const patched = isEncoded(before.content) ? patchState(before.content, reader, end) : undefined;
   if (patched !== undefined) return patched;
   let { state } = before;
   while (reader.offset < end) state = readChanges(state, reader);

@@ -61,6 +61,8 @@ const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 
 /** Tells a `MemoryObjectTable` how to hash, encode and measure its values, also while they are encoded. */
 export interface ObjectCodec<Value> extends ValueCodec<Value> {
+  /** With `mayKeep`, the value may keep a view of `bytes`: nobody else uses them, and the value is not cached. */
+  decode(prefix: string, key: string, bytes: Uint8Array, mayKeep?: true): Value;
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
   /**
@@ -297,10 +299,10 @@ export class MemoryObjectTable<Value> implements Table<Value> {
     }
     const bytes = item === undefined ? found.pages.get(key) : Buffer.from(item, "latin1");
     if (bytes === undefined) return undefined;
-    const value = this.#kind.decode(found.name, key, bytes);
     const roughBytes = roughSlotBytesOf(bytes.length);
     const mustBeHot = item === undefined && !this.#cache.isOpenToAll(roughBytes);
-    if (mustBeHot && !this.#cache.countRead(key)) return value;
+    if (mustBeHot && !this.#cache.countRead(key)) return this.#kind.decode(found.name, key, bytes, true);
+    const value = this.#kind.decode(found.name, key, bytes);
     const slot = new Slot(found, key, value, item === undefined);
     found.items.set(key, slot);
     slot.body = item ?? "";

@@ -6,8 +6,8 @@
  *   (the CLOCK algorithm).
  * - Once the cache is full, a new value enters the trial queue. It stays there long enough for the command that needs
  *   it, and only a few such values then move to the main cache (bimodal insertion).
- * - If the main cache has many values (`MANY_SLOTS`), a small new value enters the trial queue even while there is free
- *   space, unless its key was used recently.
+ * - If the main cache has many values (`MANY_SLOTS`), or the tables have more than it can hold, a small new value enters
+ *   the trial queue even while there is free space, unless its key was used recently.
  * - A value that is cheap to decode need not enter at all. Its table first asks `isOpenToAll` and `countRead`.
  *
  * So a scan or an import does not evict the hot values, and takes little memory. Under random access, most values are
@@ -219,7 +219,7 @@ export class TableCache {
   }
 
   #takesAny(bytes: number): boolean {
-    return this.#kept.length < MANY_SLOTS || bytes >= LARGE_BYTES;
+    return (this.#kept.length < MANY_SLOTS && this.values <= KEPT_SLOTS_MAX) || bytes >= LARGE_BYTES;
   }
 
   /**

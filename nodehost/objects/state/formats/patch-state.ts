@@ -1,52 +1,56 @@
 /**
  * Applies the changes of state-changes.ts directly to an encoded state, so that a follower neither decodes nor encodes
  * a cold object (one whose decoded state is not cached). Patching handles only changes that replace existing fields and
- * elements. Of a Map or Set that changes, it decodes only that value. An encoded state is a string with one character
- * per byte.
+ * elements. Of a Map or Set that changes, it decodes only that value.
  *
  * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between
  * patching and `readChanges` by the content of its own cache, so any difference would make replicas diverge.
  */
-import { EXACT_ENCODING, encodeWith, ValueReader, ValueTag } from "../../../../shared/objects/value.js";
+import { EXACT_ENCODING, ValueReader, ValueTag, ValueWriter } from "../../../../shared/objects/value.js";
 import { latin1Of } from "../../table/port.js";
 import { Op, readPartChanges } from "./state-changes.js";
+import { bytesOfState, type EncodedState } from "./stored-object.js";
 
 /**
  * Patching takes one pass over the encoded state for each command of an outcome. For more commands than this, decoding
  * the state once is cheaper.
  */
 const PASSES_MAX = 4;
+/** Most changes lengthen a state by less than this, so that its buffer need not grow. */
+const SPARE_BYTES = 32;
 
 /**
- * Reads `changes` up to the offset `end`, applies them to an encoded state, and returns the new encoding. If the
- * changes cannot be applied, returns undefined and rewinds `changes`.
+ * Reads `changes` up to the offset `end`, applies them to an encoded state, and returns the new encoding in the same
+ * form. If the changes cannot be applied, returns undefined and rewinds `changes`.
  */
-export function patchState(encoded: string, changes: ValueReader, end: number): string | undefined {
+export function patchState(encoded: EncodedState, changes: ValueReader, end: number): EncodedState | undefined {
   const start = changes.offset;
-  let state: string | undefined = encoded;
+  let state: Uint8Array | undefined = bytesOfState(encoded);
   for (let passes = 0; state !== undefined && changes.offset < end; passes++)
     state = passes < PASSES_MAX ? new Patch(state, changes).apply() : undefined;
   if (state === undefined) changes.seek(start);
-  return state;
+  return state !== undefined && typeof encoded === "string" ? latin1Of(state) : state;
 }
 
 /** Applies the changes of one command in a single pass over an encoded state. */
 class Patch {
-  readonly #encoded: string;
+  readonly #encoded: Uint8Array;
   readonly #old: ValueReader;
   readonly #changes: ValueReader;
   /** The new encoding so far. It covers the old encoding up to the offset `#copied`. */
-  #result = "";
+  readonly #result: ValueWriter;
   #copied = 0;
 
-  constructor(encoded: string, changes: ValueReader) {
+  constructor(encoded: Uint8Array, changes: ValueReader) {
     this.#encoded = encoded;
-    this.#old = new ValueReader(Buffer.from(encoded, "latin1"));
+    this.#old = new ValueReader(encoded);
+    this.#result = new ValueWriter(undefined, encoded.length + SPARE_BYTES).begin("state", EXACT_ENCODING);
     this.#changes = changes;
   }
 
-  apply(): string | undefined {
-    return this.#patchContainer() ? this.#result + this.#encoded.slice(this.#copied) : undefined;
+  apply(): Uint8Array | undefined {
+    if (!this.#patchContainer()) return undefined;
+    return this.#result.rawRange(this.#encoded, this.#copied, this.#encoded.length).finish();
   }
 
   /** Patches an object or array, and returns false if it cannot. Leaves `#old` somewhere inside that container. */
@@ -71,7 +75,7 @@ class Patch {
   /** Patches one value, and returns false if it cannot. Leaves `#old` just after that value. */
   #patchValue(op: number): boolean {
     const start = this.#old.offset;
-    const tag = this.#encoded.charCodeAt(start);
+    const tag = this.#encoded[start];
     let value: unknown;
     if (op === Op.Set) {
       this.#skipValue();
@@ -86,7 +90,7 @@ class Patch {
     // Decode a new value and encode it again, instead of copying its bytes. The result must match, byte for byte, what a
     // replica gets by decoding the state, and a copy may not: a decoded object lists its integer keys in ascending
     // order, but a `Proxy` within the original value may have listed them in another order.
-    this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(encodeWith(value, "state", EXACT_ENCODING));
+    this.#result.rawRange(this.#encoded, this.#copied, start).value(value);
     this.#copied = this.#old.offset;
     return true;
   }
@@ -99,7 +103,7 @@ class Patch {
   }
 
   #skipValue(): void {
-    if (this.#encoded.charCodeAt(this.#old.offset) === ValueTag.Hole) this.#old.u8();
+    if (this.#encoded[this.#old.offset] === ValueTag.Hole) this.#old.u8();
     else this.#old.skipValue();
   }
 }

@@ -28,6 +28,14 @@ import { latin1Of, type TableEntry, type ValueCodec } from "../../table/port.js"
 /** A state up to this size stays encoded until it is used. A larger state gains little from staying encoded. */
 const LAZY_BYTES_MAX = 4_096;
 
+/**
+ * An encoded state. Bytes are faster, but keep a whole chunk of Node's buffer pool alive. So an object that may stay in
+ * memory has a string with one character per byte.
+ */
+export type EncodedState = Uint8Array | string;
+
+type Content = PlainObjectOrArray | EncodedState;
+
 type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">;
 
 /**
@@ -40,11 +48,8 @@ type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">
 export class StoredObject {
   readonly type: string;
   readonly key: string;
-  /**
-   * The decoded state. Until `state` is first read, this field may instead hold the encoded state, as a string with one
-   * character per byte.
-   */
-  content: PlainObjectOrArray | string;
+  /** The decoded state. Until `state` is first read, this field may instead hold the encoded state. */
+  content: Content;
   readonly revision: number;
   /** Version of the definition that wrote the state. */
   readonly version: number;
@@ -57,7 +62,7 @@ export class StoredObject {
   readonly refs: ObjectRowRefs | undefined;
   hash: number | undefined;
 
-  constructor(head: Head, content: PlainObjectOrArray | string, refs?: ObjectRowRefs) {
+  constructor(head: Head, content: Content, refs?: ObjectRowRefs) {
     this.type = head.type;
     this.key = head.key;
     this.content = content;
@@ -68,13 +73,21 @@ export class StoredObject {
   }
 
   get state(): PlainObjectOrArray {
-    if (typeof this.content === "string") this.content = readStateRoot(readerOf(this.content));
+    if (isEncoded(this.content)) this.content = readStateRoot(readerOf(this.content));
     return this.content;
   }
 }
 
-function readerOf(encoded: string): ValueReader {
-  return new ValueReader(Buffer.from(encoded, "latin1"));
+export function isEncoded(content: Content): content is EncodedState {
+  return typeof content === "string" || content instanceof Uint8Array;
+}
+
+export function bytesOfState(encoded: EncodedState): Uint8Array {
+  return typeof encoded === "string" ? Buffer.from(encoded, "latin1") : encoded;
+}
+
+function readerOf(encoded: EncodedState): ValueReader {
+  return new ValueReader(bytesOfState(encoded));
 }
 
 /**
@@ -136,6 +149,7 @@ export function writeObject(w: ValueWriter, stored: StoredObject): ValueWriter {
 function writeBody(w: ValueWriter, { revision, version, size, content, refs }: StoredObject): ValueWriter {
   w.varint(revision).varint(version).varint(size);
   if (typeof content === "string") w.rawLatin1(content);
+  else if (isEncoded(content)) w.raw(content);
   else w.exact(content);
   if (refs === undefined) return w;
   w.varint(refs.collections.length);
@@ -219,9 +233,10 @@ export function hashOfObject(content: Uint8Array): number {
   return mix32(crc32(content));
 }
 
-function readBody(r: ValueReader, type: string, key: string): StoredObject {
+/** If `shared` is given, it must be the input of `r`, and the object may keep a view of it. */
+function readBody(r: ValueReader, type: string, key: string, shared?: Uint8Array): StoredObject {
   const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
-  const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readStateRoot(r);
+  const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r, shared) : readStateRoot(r);
   return new StoredObject(head, content, r.isAtEnd ? undefined : readObjectRowRefs(r));
 }
 
@@ -233,10 +248,10 @@ export function encodedContentOf(state: Uint8Array): string | undefined {
   return state.length <= LAZY_BYTES_MAX && isSurelyCanonicalState(state) ? latin1Of(state) : undefined;
 }
 
-function readEncodedState(r: ValueReader): string {
+function readEncodedState(r: ValueReader, shared: Uint8Array | undefined): EncodedState {
   const start = r.offset;
   skipStateRoot(r);
-  return r.latin1Since(start);
+  return shared?.subarray(start, r.offset) ?? r.latin1Since(start);
 }
 
 /** Reads an object's `ObjectRowRefs`, which must be the rest of the input. */
@@ -263,9 +278,9 @@ export function createObjectCodec(): ObjectCodec<StoredObject> {
     hash: (_type, _key, stored) => (stored.hash ??= hashOfObject(writeObject(w.begin("state"), stored).since(0))),
     hashEncoded: (type, key, body) => mix32(crc32(body, crc32(name.begin("key").text(type).text(key).since(0)))),
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
-    decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
+    decode: (type, key, bytes, mayKeep) => readBody(new ValueReader(bytes), type, key, mayKeep && bytes),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
-    leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipStateRoot(readerOf(content)) : 0),
+    leastHeapOf: ({ content }) => (isEncoded(content) ? STORED_BYTES + skipStateRoot(readerOf(content)) : 0),
     // Destructuring `state` decodes it, which is intended. Otherwise the state would be decoded on its first use, and
     // the object would become larger than the cache has counted.
     memoryOf({ key, state, refs }) {
