@@ -8,7 +8,7 @@ import { HostClient, type ManagedShard } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { eventually } from "../../kit/wait.js";
-import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
+import { application, serverVariablesOf, spreadLeaders } from "../accounts/drumline-servers.js";
 import { type Begin, LONG_TIMEOUT, type Place, recordOf, type Subject, until } from "./subject.js";
 
 const HOSTS = 3;
@@ -36,6 +36,7 @@ export async function startDrumline(home: string, storage: ObjectStorage, place:
     },
     deposit: (number) => at(number).deposit(1),
     balance: (number) => at(number).balance(),
+    spreadLeaders: () => spreadLeaders(cluster.liveHosts.map(({ apiAddress }) => apiAddress)),
     pids: () => cluster.liveHosts.map(({ process }) => process.pid),
     work: {
       snapshot: () => snapshot(cluster),

@@ -44,11 +44,11 @@ const CALLERS = 256;
 const CREATE_BATCH_SIZE = 20_000;
 const WARMUP_MS = 10_000;
 /**
- * The throughput is the mean of many short turns, so that a drift of the machine hits all compared builds alike. Together
- * they are long enough for each shard to save a snapshot. Shards do that at similar times, so a short measurement would
- * have all snapshots or none.
+ * The throughput is the mean of several turns, so that a drift of the machine hits all compared builds alike. A turn is
+ * much longer than a snapshot takes, because one that is unfinished slows the other build's turn. Together the turns are
+ * long enough for each shard to save a snapshot. Shards do that at similar times, so less would have all snapshots or none.
  */
-const MAXIMUM = { turns: 40, ms: 1_000 };
+const MAXIMUM = { turns: 12, ms: 3_000 };
 /** A prime, so that the calls reach all accounts. */
 export const STRIDE = 7_919;
 /** One in this many accounts is checked. */
@@ -105,7 +105,10 @@ async function measure(subject: Subject, directory: string, options: SteadyOptio
   const restartsMs: number[] = [];
   for (let round = 0; round < options.rounds; round++) {
     note(`${CALLERS} callers`);
-    await inTurn(() => accounts.depositFor(WARMUP_MS));
+    await inTurn(async () => {
+      await subject.spreadLeaders?.();
+      await accounts.depositFor(WARMUP_MS);
+    });
     let sum = 0;
     for (let turn = 0; turn < MAXIMUM.turns; turn++) sum += await inTurn(() => accounts.depositFor(MAXIMUM.ms));
     maxima.push(sum / MAXIMUM.turns);

@@ -14,6 +14,8 @@ export interface Subject {
   create(numbers: readonly number[]): Promise<void>;
   deposit(number: number): Promise<unknown>;
   balance(number: number): Promise<number>;
+  /** After a restart, the first host may lead all shards, which makes larger batches and a higher throughput. */
+  spreadLeaders?(): Promise<void>;
   /** The servers that hold data. */
   pids(): number[];
   /** The kinds of work that it has. */
