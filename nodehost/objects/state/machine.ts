@@ -218,7 +218,7 @@ const WORK_HEAP_BYTES = 300;
  * under a moderate load. It counts only for entries with such cold objects. Other shards have a small state or keep it
  * on disk, so they restart quickly, and `snapshotEntries` bounds their log.
  */
-const REPLAY = { outcomeBytes: 64, coldBytes: 512, entryBytes: 4_096 };
+const REPLAY = { outcomeBytes: 64, coldBytes: 512, entryBytes: 2_048 };
 
 /**
  * The state machine of an object shard, with all its logic. Subclasses only decide whether its tables are in memory or
