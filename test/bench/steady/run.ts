@@ -46,7 +46,8 @@ const WARMUP_MS = 10_000;
 /**
  * The throughput is the mean of several turns, so that a drift of the machine hits all compared builds alike. A turn is
  * much longer than a snapshot takes, because one that is unfinished slows the other build's turn. Together the turns are
- * long enough for each shard to save a snapshot. Shards do that at similar times, so less would have all snapshots or none.
+ * long enough for each shard to save a snapshot. Shards do that at similar times, so a short measurement would include all
+ * of their snapshots or none.
  */
 const MAXIMUM = { turns: 12, ms: 3_000 };
 /** A prime, so that the calls reach all accounts. */
