@@ -6,6 +6,9 @@ import { resolve } from "node:path";
 import { removeUnlessCrashed } from "../crashes.js";
 import type { Site } from "./deployment.js";
 
+/** A process that hangs while it exits must not stop the benchmark. */
+const EXIT_MS_MAX = 30_000;
+
 export interface ChildOptions {
   readonly home: string;
   /** The data directory is created below this one. */
@@ -39,7 +42,9 @@ export class WorkloadProcess<Request extends object, Reply> {
 
   async stop(): Promise<void> {
     this.#child.kill();
+    const force = setTimeout(() => this.#child.kill("SIGKILL"), EXIT_MS_MAX);
     await this.#exited.catch(() => {});
+    clearTimeout(force);
   }
 }
 
