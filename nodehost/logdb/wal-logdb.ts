@@ -14,6 +14,7 @@ import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";
+import type { RecoveredBlocks } from "./recovered-blocks.js";
 import type { LogDiskUsage, LogDiskUsageReporter, LogSpaceState, ShrinkableLog } from "./types.js";
 import { describeReplicaKey } from "./update-check.js";
 import { type PreparedAppend, prepareAppend, type WalReplicaRegistry } from "./wal-batch.js";
@@ -39,6 +40,7 @@ export interface WalLogDb extends LogDb, Required<ShrinkableLog>, Required<LogDi
 /** The recovered state from which the log continues. */
 export interface WalStartState extends WalWriterOptions {
   readonly recovery: Recovery;
+  readonly copies: RecoveredBlocks;
   readonly replicas: WalReplicaRegistry;
   /**
    * Removed replicas whose removal is so far recorded only in frames (the log's writes), and not yet in the checkpoint
@@ -170,7 +172,7 @@ export class WalLogDbImpl implements WalLogDb {
       const replica = this.#replicas.table.get(key);
       if (replica === undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${describeReplicaKey(key)} is not here`);
       try {
-        return await readBlocks(replica, { first, last }, maxBytes, this.#env.crc32);
+        return await readBlocks(replica, { first, last, maxBytes }, this.#env.crc32, this.#start.copies);
       } catch (error) {
         // The block was compacted or moved during the read. Try again: the read is then refused, or uses the new
         // position.
@@ -295,6 +297,7 @@ export class WalLogDbImpl implements WalLogDb {
    */
   opened(): void {
     this.#eraser.check();
+    this.#start.copies.freeLater(this.#env.timers);
     this.#idle();
   }
 

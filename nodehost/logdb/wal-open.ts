@@ -14,6 +14,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 import { IoWatchdog } from "./io-watchdog.js";
+import { RecoveredBlocks } from "./recovered-blocks.js";
 import { FrameKind, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { type WalLogDb, WalLogDbImpl, type WalStartState } from "./wal-logdb.js";
 import { WalReplay } from "./wal-replay.js";
@@ -76,6 +77,7 @@ interface Opening {
   readonly segments: WalSegments;
   readonly watch: IoWatchdog;
   readonly merge: WalReplay;
+  readonly copies: RecoveredBlocks;
 }
 
 /** The resources to release if opening fails. */
@@ -124,7 +126,8 @@ async function openWatched(options: WalLogDbOptions, watch: IoWatchdog, resource
   const segments = new WalSegments({ files, walDir, dataSetId, crc32, store, watch, sizes });
   resources.segments = segments;
   const rows = await store.load();
-  const opening: Opening = { options, store, segments, watch, merge: new WalReplay(removedOf(rows)) };
+  const copies = new RecoveredBlocks(listOf(rows).used.reduce((sum, { length }) => sum + length, 0));
+  const opening: Opening = { options, store, segments, watch, copies, merge: new WalReplay(removedOf(rows), copies) };
   await checkDirectories(opening, rows);
   resources.log = await recover(opening, rows);
   return resources.log;
@@ -280,6 +283,7 @@ function startOf(
   return {
     env: options.env,
     recovery,
+    copies: opening.copies,
     replicas: { table: merge.table, removed: merge.removed },
     removedNow: merge.removedNow,
     erasedCount,

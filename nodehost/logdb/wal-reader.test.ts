@@ -19,3 +19,22 @@ test("blocks that were read are as written, and keep nothing alive of what lay b
   const kept = [...new Set(read.map(({ buffer }) => buffer))].reduce((sum, { byteLength }) => sum + byteLength, 0);
   assert.equal(kept, Buffer.concat(written).length);
 });
+
+test("after a start, the newest small blocks come from memory for a minute, and all others from the disk", async () => {
+  const host = new Host();
+  const before = await host.open();
+  const updates = Array.from({ length: LAST }, (_, at) => entry(A, at + 1, at % 50 === 0 ? 3_000 : 1_500 + at));
+  await before.append([create(A)]);
+  for (const update of updates) await before.append([update]);
+  host.kill();
+  const db = await host.open();
+  const read = async (first: number) => (await db.read(A, first, LAST, 1e9)).map(({ bytes }) => bytes);
+  const written = updates.flatMap(({ blocks = [] }) => blocks.map(({ bytes }) => new Uint8Array(bytes)));
+  assert.deepEqual(await read(1), written);
+
+  await host.clock.run(1_000);
+  for (const { path } of await host.frames()) await (await host.disk.open(path, {})).truncate(0);
+  assert.deepEqual(await read(LAST - 20), written.slice(-21));
+  await host.clock.run(60_000);
+  await assert.rejects(read(LAST - 20), { code: "DL_ERR_LOGDB_CORRUPT" });
+});

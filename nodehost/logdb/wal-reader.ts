@@ -9,6 +9,7 @@ import { OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { type EntryBlock, parseBlock } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
+import type { RecoveredBlocks } from "./recovered-blocks.js";
 import { describeReplicaKey } from "./update-check.js";
 import type { WalBlockLocation, WalReplica } from "./wal-replica.js";
 
@@ -30,15 +31,15 @@ interface Wanted {
 /** Implements `LogDb.read`. Throws MovedError if the log changed during the read; the caller should then try again. */
 export async function readBlocks(
   replica: WalReplica,
-  wanted: Wanted,
-  maxBytes: number,
+  wanted: Wanted & { readonly maxBytes: number },
   crc32: Crc32,
+  copies: RecoveredBlocks,
 ): Promise<readonly EntryBlock[]> {
   if (replica.damage !== undefined)
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${describeReplicaKey(replica)}: ${replica.damage}`);
   const { log } = replica;
   if (wanted.first < log.first || wanted.last > log.last || wanted.first > wanted.last) throw outside(replica, wanted);
-  const ranges = log.slice(wanted.first, wanted.last, maxBytes);
+  const ranges = log.slice(wanted.first, wanted.last, wanted.maxBytes);
   // Copy the bounds before the read, because a concurrent truncation changes the ranges in place.
   const clips = ranges.map((range) => ({
     first: Math.max(range.first, wanted.first),
@@ -46,9 +47,10 @@ export async function readBlocks(
   }));
   const blocks: EntryBlock[] = [];
   for (let at = 0; at < ranges.length;) {
-    const count = spanLength(ranges, at);
+    const copied = copies.leading(ranges, at);
+    const count = copied.length || spanLength(ranges, at);
     const span = ranges.slice(at, at + count);
-    for (const [i, stored] of (await readSpan(replica, span)).entries()) {
+    for (const [i, stored] of (copied.length > 0 ? pack(copied) : await readSpan(replica, span)).entries()) {
       const range = span[i] as WalBlockLocation;
       const clip = clips[at + i] as Wanted;
       blocks.push(check(stored, { replica, range, clip }, crc32));
@@ -101,10 +103,9 @@ async function readSpan(replica: WalReplica, span: readonly WalBlockLocation[]):
   const head = span[0] as WalBlockLocation;
   const tail = span[span.length - 1] as WalBlockLocation;
   const { handle } = head.segment;
-  const packed = allocate(span.reduce((sum, { length }) => sum + length, 0));
   const spanBytes = tail.offset + tail.length - head.offset;
   const buffer = span.length === 1 ? undefined : takeSpanBuffer(spanBytes);
-  const target = buffer?.subarray(0, spanBytes) ?? packed;
+  const target = buffer?.subarray(0, spanBytes) ?? allocate(spanBytes);
   try {
     if (handle === undefined) throw new Error("the file is missing");
     const count = await handle.read(target, head.offset);
@@ -116,15 +117,20 @@ async function readSpan(replica: WalReplica, span: readonly WalBlockLocation[]):
     const code = isSystemError(cause) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
     throw new OpError(code, what, { cause });
   }
-  if (buffer === undefined) return [packed];
-  let end = 0;
-  const blocks = span.map(({ offset, length }) => {
-    packed.set(target.subarray(offset - head.offset, offset - head.offset + length), end);
-    end += length;
-    return packed.subarray(end - length, end);
-  });
+  if (buffer === undefined) return [target];
   spareBuffers.push(new WeakRef(buffer));
-  return blocks;
+  return pack(span.map(({ offset, length }) => target.subarray(offset - head.offset, offset - head.offset + length)));
+}
+
+/** Copies the blocks into one new buffer. */
+function pack(blocks: readonly Uint8Array[]): Uint8Array[] {
+  const packed = allocate(blocks.reduce((sum, { length }) => sum + length, 0));
+  let end = 0;
+  return blocks.map((block) => {
+    packed.set(block, end);
+    end += block.length;
+    return packed.subarray(end - block.length, end);
+  });
 }
 
 interface Stored {

@@ -13,6 +13,7 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { ReplicaKey } from "./port.js";
+import type { RecoveredBlocks } from "./recovered-blocks.js";
 import { FrameKind, type FrameTocEntry } from "./wal-format.js";
 import {
   type DecodedUpdate,
@@ -62,9 +63,11 @@ export class WalReplay {
    * string describes those frames. A later checkpoint frame clears it, because a checkpoint lists all replicas.
    */
   incomplete: string | undefined;
+  readonly #copies: RecoveredBlocks | undefined;
   readonly #doubts = new Map<WalReplica, Doubt>();
 
-  constructor(removed: RemovedReplicaSet) {
+  constructor(removed: RemovedReplicaSet, copies?: RecoveredBlocks) {
+    this.#copies = copies;
     this.removed = removed;
   }
 
@@ -146,7 +149,7 @@ export class WalReplay {
     }
   }
 
-  #apply(replica: WalReplica, update: DecodedUpdate, { segment, sequence }: VerifiedFrame): void {
+  #apply(replica: WalReplica, update: DecodedUpdate, { segment, sequence, bytes }: VerifiedFrame): void {
     if (update.remove) {
       this.#remove(replica);
       return;
@@ -171,7 +174,15 @@ export class WalReplay {
       if (update.reset) replica.log.reset(meta.index, meta.term);
     }
     for (const { first, last, term, offset, length } of update.blocks) {
-      replica.addRange({ first, last, term, segment, offset, length });
+      replica.addRange({
+        first,
+        last,
+        term,
+        segment,
+        offset,
+        length,
+        copyAt: this.#copies?.add(bytes, offset, length),
+      });
     }
     if (update.hardState !== undefined) replica.hardState = update.hardState;
     if (update.compactTo !== undefined) replica.log.compact(update.compactTo, update.compactTerm);

@@ -41,6 +41,8 @@ export interface WalBlockLocation extends LogRange {
   readonly segment: WalSegment;
   /** Position of the block's bytes in the segment. */
   readonly offset: number;
+  /** Position of the block in `RecoveredBlocks`. */
+  readonly copyAt?: number | undefined;
 }
 
 const NO_BYTES = new Uint8Array(0);

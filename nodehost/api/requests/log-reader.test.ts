@@ -47,6 +47,8 @@ async function restart(cluster: SimCluster): Promise<void> {
   const host = await cluster.world.until(cluster.openHost(0));
   await cluster.world.until(host.restartReplica(SHARD, 1, APPS));
   await cluster.leader();
+  // The new leader's first entry must be applied.
+  await cluster.world.run(1_000);
 }
 
 test("follow yields each applied command once, wherever it begins, also after a restart", async () => {
