@@ -627,7 +627,7 @@ export class Rsm implements ReplicaStateMachine {
     const onSessions = (area: Uint8Array): void => {
       sessions = area;
     };
-    const stored = store.load(meta, onSessions);
+    const stored = store.load(meta, onSessions, owned.kind === "concurrent" && owned.machine.copiesPieces === true);
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
     // The restore has urgent priority, because the shard lacks this replica until the restore ends.

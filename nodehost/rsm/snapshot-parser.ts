@@ -37,8 +37,8 @@ export interface SnapshotParserOptions {
   readonly onHeader?: (header: SnapshotHeader) => void;
   /** Called with the verified session area, before any payload. Not called if the file has no session area. */
   readonly onSessions?: (sessions: Uint8Array) => void;
-  /** Set it if the payloads are not used. All blocks then share one buffer, so a later block overwrites a payload. */
-  readonly onlyVerifies?: boolean;
+  /** Set it if the payloads are not kept. All blocks then share one buffer, so a later block overwrites a payload. */
+  readonly sharesBuffer?: boolean;
 }
 
 type State = "prefix" | "header" | "sessions" | "blockHeader" | "block" | "files" | "trailer" | "done";
@@ -78,6 +78,11 @@ export class SnapshotParser {
   /** True after the whole file is read. */
   get done(): boolean {
     return this.#state === "done";
+  }
+
+  /** A chunk of at most this size completes at most one block. */
+  get missingBytes(): number {
+    return this.#part.length - this.#have || Number.POSITIVE_INFINITY;
   }
 
   /** The external files that the snapshot lists. The list is complete once `done` is true. */
@@ -213,7 +218,7 @@ export class SnapshotParser {
 
   /** Enlarges the buffer of the current part to `length`, once its first bytes have revealed how long the part is. */
   #grow(state: State, length: number): void {
-    const isShared = state === "block" && this.#options.onlyVerifies === true;
+    const isShared = state === "block" && this.#options.sharesBuffer === true;
     if (isShared && this.#sharedBlock.length < length) this.#sharedBlock = new Uint8Array(length);
     const part = isShared ? this.#sharedBlock.subarray(0, length) : new Uint8Array(Math.max(length, this.#have));
     part.set(this.#part.subarray(0, this.#have));

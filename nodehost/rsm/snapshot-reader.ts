@@ -41,7 +41,14 @@ export class SnapshotReader {
     const onSessions = (sessions: Uint8Array): void => {
       this.#sessions = sessions;
     };
-    this.#parser = new SnapshotParser({ crc32, file, code: "DL_ERR_MALFORMED", onHeader, onSessions, onlyVerifies });
+    this.#parser = new SnapshotParser({
+      crc32,
+      file,
+      code: "DL_ERR_MALFORMED",
+      onHeader,
+      onSessions,
+      sharesBuffer: onlyVerifies,
+    });
   }
 
   /** Reads the whole snapshot, including its external files. */

@@ -72,6 +72,8 @@ for (const [name, on] of [
       assert.equal(meta.directory, "snapshot-0000000000000102");
       assert.equal((await readWholeFile(files, pathOf(place, meta))).length, meta.sizeBytes);
       assert.equal(Buffer.compare(await collected(store.load(meta)), payload), 0);
+      const copies = await Array.fromAsync(store.load(meta, undefined, true), (block) => Buffer.from(block));
+      assert.equal(Buffer.compare(Buffer.concat(copies), payload), 0);
       const sent = await collected(store.readFile(meta));
       assert.equal(sent.length, meta.sizeBytes);
       const landed = await store.receive({ replicaId: 2, onDisk: false }, meta, inChunks(sent, 100_001));

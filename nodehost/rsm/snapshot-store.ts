@@ -133,7 +133,7 @@ class FileSnapshotStore implements SnapshotStore {
     const keeps = (path: string, error: unknown): boolean => this.#broken.keep(key, { meta, path, bytes }, error);
     const what = { header: meta, suffix: "receiving", path: broken?.path, keeps };
     const sizeBytes = await this.#writeAtomically(replicaId, what, async (directory) => {
-      const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader, onlyVerifies: true });
+      const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader, sharesBuffer: true });
       const common = { files: this.#files, directory, fileName: FILE_NAME, crc32: this.#crc32 };
       const incoming = await IncomingSnapshot.open({ ...common, parser, name });
       try {
@@ -161,8 +161,12 @@ class FileSnapshotStore implements SnapshotStore {
     return { ...meta, replicaId, sizeBytes, directory: snapshotDirectoryName(index) };
   }
 
-  load(meta: SnapshotMeta, onSessions: (sessions: Uint8Array) => void = () => {}): SnapshotSource {
-    return this.#stored(meta).load(onSessions);
+  load(
+    meta: SnapshotMeta,
+    onSessions: (sessions: Uint8Array) => void = () => {},
+    sharesBuffer = false,
+  ): SnapshotSource {
+    return this.#stored(meta).load(onSessions, sharesBuffer);
   }
 
   async saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void> {
@@ -325,7 +329,7 @@ class FileSnapshotStore implements SnapshotStore {
       let sizeBytes = 0;
       const code = "DL_ERR_LOGDB_CORRUPT";
       const onHeader = (found: SnapshotHeader): void => checkSnapshotMatches(found, header, { file, code });
-      const parser = new SnapshotParser({ crc32: this.#crc32, file, code, onHeader, onlyVerifies: true });
+      const parser = new SnapshotParser({ crc32: this.#crc32, file, code, onHeader, sharesBuffer: true });
       for await (const chunk of readChunks(this.#files, file, LIMITS.snapshotChunkBytes)) {
         parser.feed(chunk);
         sizeBytes += chunk.length;

@@ -189,6 +189,8 @@ export interface ConcurrentStateMachine {
    * @internal
    */
   readonly pieceBytes?: number;
+  /** True if it keeps no view of those pieces. They then share a buffer, which saves full collections. @internal */
+  readonly copiesPieces?: boolean;
   /** Called once, when the replica has applied its shard's seal, or has restored a snapshot with it. @internal */
   [ON_SEALED]?(): void;
   /** @internal */

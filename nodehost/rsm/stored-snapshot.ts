@@ -86,13 +86,15 @@ export class StoredSnapshot {
   }
 
   /** Reads the payload and checks every block. Calls `onSessions` before the first block. */
-  async *load(onSessions: (sessions: Uint8Array) => void): AsyncGenerator<Uint8Array> {
-    const parser = this.#parser({ onSessions });
-    const step = LIMITS.snapshotChunkBytes;
+  async *load(onSessions: (sessions: Uint8Array) => void, sharesBuffer: boolean): AsyncGenerator<Uint8Array> {
+    const parser = this.#parser({ onSessions, sharesBuffer });
     // The parser copies what it is fed, so all reads can share one buffer.
-    const buffer = new Uint8Array(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : step);
+    const buffer = new Uint8Array(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : LIMITS.snapshotChunkBytes);
     for await (const chunk of this.#chunks(buffer)) {
-      for (let at = 0; at < chunk.length; at += step) yield* parser.feed(chunk.subarray(at, at + step));
+      for (let at = 0, end = 0; at < chunk.length; at = end) {
+        end = at + parser.missingBytes;
+        yield* parser.feed(chunk.subarray(at, end));
+      }
     }
     parser.end();
   }
@@ -124,7 +126,7 @@ export class StoredSnapshot {
    */
   async *stream(): AsyncGenerator<Uint8Array> {
     const listed = await this.#listed();
-    const parser = this.#parser({ onlyVerifies: true });
+    const parser = this.#parser({ sharesBuffer: true });
     for await (const chunk of this.#chunks()) {
       parser.feed(chunk);
       yield chunk;
@@ -160,7 +162,7 @@ export class StoredSnapshot {
     }
   }
 
-  #parser(on: Pick<SnapshotParserOptions, "onHeader" | "onSessions" | "onlyVerifies">): SnapshotParser {
+  #parser(on: Pick<SnapshotParserOptions, "onHeader" | "onSessions" | "sharesBuffer">): SnapshotParser {
     const { crc32, meta } = this.#place;
     const file = this.#file;
     const onHeader = (found: SnapshotHeader): void => {

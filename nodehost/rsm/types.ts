@@ -292,9 +292,10 @@ export interface SnapshotStore {
   ): Promise<SnapshotMeta>;
   /**
    * Reads the payload of a stored snapshot, and checks every block. Before the payload, `onSessions` is called
-   * with the session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
+   * with the session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset. With
+   * `sharesBuffer`, a block is valid only until the next one is requested.
    */
-  load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
+  load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void, sharesBuffer?: boolean): SnapshotSource;
   /** Durably stores an encoded `SkippedEntries` beside a snapshot. Transfers and exports do not include it. */
   saveSkipped(meta: SnapshotMeta, bytes: Uint8Array): Promise<void>;
   /** Returns what `saveSkipped` has stored beside the snapshot, or undefined if it has stored nothing. */

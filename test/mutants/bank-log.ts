@@ -287,7 +287,7 @@ export const LOG: readonly Mutant[] = [
   {
     id: "snapshot-landed-unchecked",
     file: "nodehost/rsm/snapshot-store.ts",
-    find: "const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader, onlyVerifies: true });",
+    find: "const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader, sharesBuffer: true });",
     replace: "const parser: any = { done: false, rest: new Uint8Array(0), files: [], feed() {}, end() {} };",
     invariant: "a snapshot that was changed in transit is accepted (W2, P30)",
   },

@@ -218,7 +218,7 @@ const WORK_HEAP_BYTES = 300;
  * under a moderate load. It counts only for entries with such cold objects. Other shards have a small state or keep it
  * on disk, so they restart quickly, and `snapshotEntries` bounds their log.
  */
-const REPLAY = { outcomeBytes: 64, coldBytes: 512, entryBytes: 2_048 };
+const REPLAY = { outcomeBytes: 64, coldBytes: 256, entryBytes: 2_048 };
 
 /**
  * The state machine of an object shard, with all its logic. Subclasses only decide whether its tables are in memory or
@@ -227,6 +227,7 @@ const REPLAY = { outcomeBytes: 64, coldBytes: 512, entryBytes: 2_048 };
 export abstract class BaseObjectMachine {
   readonly [HOLDS_OBJECTS_MARKER] = true;
   readonly pieceBytes = SNAPSHOT_PIECE_BYTES;
+  readonly copiesPieces = true;
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
@@ -894,7 +895,7 @@ export abstract class BaseObjectMachine {
     tables: ShardTables,
     source: SnapshotSource,
     signal: AbortSignal,
-    loaders: Pick<BulkSnapshotFrameReaders, "objectFrame" | "row">,
+    loaders: Pick<BulkSnapshotFrameReaders, "objectFrame" | "copiesObjects" | "row">,
   ): Promise<void> {
     const head = await readSnapshot(source, signal, {
       client: (r, version) => this.#answers.restore(r, version),
@@ -1052,6 +1053,7 @@ export class ObjectMachine extends BaseObjectMachine implements ConcurrentStateM
     const { objects, rows } = this.memory;
     const object = new EncodedObjectReader();
     await this.recoverInto({ objects, rows }, source, signal, {
+      copiesObjects: true,
       objectFrame(bytes, start, end) {
         object.read(bytes, start, end);
         if (!objects.loadRaw(object.prefix, object)) objects.load(object, object.leastHeapBytes);

@@ -211,7 +211,8 @@ type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
  * Like `SnapshotFrameReaders`, but with `objectFrame` instead of `object`. `objectFrame` avoids allocating a view and a
  * reader for each object.
  */
-export type BulkSnapshotFrameReaders = Omit<SnapshotFrameReaders, "object"> & { readonly objectFrame: ReadFrame };
+export type BulkSnapshotFrameReaders = Omit<SnapshotFrameReaders, "object"> &
+  Pick<SnapshotFrameListener, "copiesObjects"> & { readonly objectFrame: ReadFrame };
 
 /**
  * Reads a snapshot, passes each frame to its reader in `parts`, and returns the snapshot's head. Throws MalformedError
@@ -240,6 +241,7 @@ export async function readSnapshot(
     givenUp: framed(parts.givenUp),
   };
   const frames = new SnapshotFrameParser({
+    copiesObjects: "objectFrame" in parts && parts.copiesObjects === true,
     onHead: (head) => {
       version = snapshotFormatVersionOf(head);
       parts.head?.(head);
@@ -255,6 +257,8 @@ export async function readSnapshot(
 
 /** Receives the head and the frames that `SnapshotFrameParser` parses from a snapshot. */
 export interface SnapshotFrameListener {
+  /** If true, the bytes of an object's frame are valid only during `onFrame`, so that one buffer serves for all. */
+  readonly copiesObjects?: boolean;
   onHead(head: SnapshotHeadWithCounts): void;
   /**
    * Called for each frame. The frame's content, without the length prefix, lies in `bytes` from `start` to `end`.
@@ -275,6 +279,7 @@ export class SnapshotFrameParser {
   #pieces: Uint8Array[] = [];
   #have = 0;
   #need = HEAD_BYTES;
+  #shared = Buffer.alloc(0);
 
   constructor(listener: SnapshotFrameListener) {
     this.#listener = listener;
@@ -287,7 +292,10 @@ export class SnapshotFrameParser {
       this.#pieces.push(new Uint8Array(chunk));
       return;
     }
-    const bytes = Buffer.concat([...this.#pieces, chunk]);
+    const pieces = [...this.#pieces, chunk];
+    // Frames that follow the objects may lie in the shared buffer too, but nothing overwrites it after them.
+    const isShared = this.#listener.copiesObjects === true && this.#open[0]?.section === "objects";
+    const bytes = isShared ? this.#joinInShared(pieces) : Buffer.concat(pieces);
     let at = 0;
     for (;;) {
       const left = bytes.length - at;
@@ -304,6 +312,16 @@ export class SnapshotFrameParser {
     if (this.#have > 0) throw new MalformedError("a snapshot of objects ends within a frame");
     if (this.#head !== undefined && this.#open.length === 0) return this.#head;
     throw new MalformedError("a snapshot of objects is not complete");
+  }
+
+  #joinInShared(pieces: readonly Uint8Array[]): Buffer {
+    if (this.#shared.length < this.#have) this.#shared = Buffer.allocUnsafe(this.#have + SNAPSHOT_PIECE_BYTES);
+    let end = 0;
+    for (const piece of pieces) {
+      this.#shared.set(piece, end);
+      end += piece.length;
+    }
+    return this.#shared.subarray(0, end);
   }
 
   #read(bytes: Buffer, start: number, end: number): void {
