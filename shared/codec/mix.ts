@@ -16,3 +16,10 @@ export function mix32(value: number): number {
 export function hex32(value: number): string {
   return (value >>> 0).toString(16).padStart(8, "0");
 }
+
+/** For tables in memory. Returns a uint32. */
+export function hashOfKey(key: string): number {
+  let hash = 0;
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);
+  return mix32(hash) >>> 0;
+}

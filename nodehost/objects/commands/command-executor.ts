@@ -10,6 +10,7 @@
  * postponed the expiry.
  */
 
+import { hashOfKey } from "../../../shared/codec/mix.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/collections/lazy-list.js";
 import { type ErrorCode, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalidArgument } from "../../../shared/input/arguments.js";
@@ -193,11 +194,10 @@ export class CommandExecutor {
    */
   #blocked = new Map<Task, BackpressureCheck>();
   /**
-   * The queue of each object, by type and key. Idle queues are kept for a while, because removing each one immediately
+   * The queue of each object (see `#idOf`). Idle queues are kept for a while, because removing each one immediately
    * costs more in memory management than it saves.
    */
-  readonly #queues = new Map<string, Map<string, Queue>>();
-  #queueCount = 0;
+  #queues = new Map<number | string, Queue>();
   #queuesMax = IDLE_QUEUES;
   /**
    * Queues whose commands run in the executor's next time slice, or as soon as the host has capacity for their
@@ -338,24 +338,23 @@ export class CommandExecutor {
   }
 
   #queueOf({ type, key }: Pick<Queue, "type" | "key">): Queue {
-    const found = this.#queues.get(type)?.get(key);
-    if (found !== undefined) return found;
-    if (this.#queueCount >= this.#queuesMax) this.#dropIdleQueues();
-    const queue = { type, key, waiting: EMPTY_LIST, busy: false };
-    this.#queues.set(type, (this.#queues.get(type) ?? new Map<string, Queue>()).set(key, queue));
-    this.#queueCount += 1;
-    return queue;
+    if (this.#queues.size >= this.#queuesMax) this.#dropIdleQueues();
+    const id = this.#idOf(type, key);
+    return this.#queues.get(id) ?? this.#queues.getOrInsert(id, { type, key, waiting: EMPTY_LIST, busy: false });
+  }
+
+  /** Returns the key's hash, unless another object's queue has it. A Map would intern each string that it looks up. */
+  #idOf(type: string, key: string): number | string {
+    const hash = hashOfKey(key) | 0;
+    const found = this.#queues.get(hash);
+    return found === undefined || (found.key === key && found.type === type) ? hash : objectIdOf({ type, key });
   }
 
   #dropIdleQueues(): void {
-    this.#queueCount = 0;
-    for (const [type, queues] of this.#queues) {
-      const kept = new Map([...queues].filter(([, { busy }]) => busy));
-      if (kept.size === 0) this.#queues.delete(type);
-      else this.#queues.set(type, kept);
-      this.#queueCount += kept.size;
-    }
-    this.#queuesMax = 2 * this.#queueCount + IDLE_QUEUES;
+    const queues = this.#queues.values();
+    this.#queues = new Map();
+    for (const queue of queues) if (queue.busy) this.#queues.set(this.#idOf(queue.type, queue.key), queue);
+    this.#queuesMax = 2 * this.#queues.size + IDLE_QUEUES;
   }
 
   #enqueue(queue: Queue, work: Command | Task, arrival: BatchArrival, position: number): void {

@@ -90,10 +90,10 @@ function nameFrom(slab: Uint8Array, at: number): string {
   return copyOfBytes(slab, at, nameEndOf(slab, at)).toString("latin1");
 }
 
-/** For the few bytes of one entry, a loop is faster than a native call on resizable memory. */
+/** A loop would be slower, because each access to resizable memory checks its current length. */
 export function copyOfBytes(slab: Uint8Array, from: number, to: number): Buffer {
   const bytes = Buffer.allocUnsafe(to - from);
-  for (let at = from; at < to; at++) bytes[at - from] = slab[at] as number;
+  copy.call(slab, bytes, 0, from, to);
   return bytes;
 }
 

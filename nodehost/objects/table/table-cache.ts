@@ -15,7 +15,7 @@
  *
  * Invariant: the slot that was added last stays at least until the next one is added, regardless of the budget.
  */
-import { mix32 } from "../../../shared/codec/mix.js";
+import { hashOfKey } from "../../../shared/codec/mix.js";
 
 /**
  * The maximum number of entries in the main cache (`#kept`). More small values would lengthen every garbage collection,
@@ -272,10 +272,4 @@ export class TableCache {
     slot.queue?.remove(slot);
     slot.evict();
   }
-}
-
-function hashOfKey(key: string): number {
-  let hash = 0;
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);
-  return mix32(hash) >>> 0;
 }
