@@ -41,6 +41,7 @@ function isSmallMachine() {
 function startUp(role) {
   if (role !== "command" && !isSmallMachine()) countBuffersWithHeap();
   if (role === "host" && !isSmallMachine()) keepOptimizedCode();
+  if (role === "host") keepCallsYoung();
   limitGarbageWithDataOnDisk();
 }
 
@@ -67,6 +68,14 @@ function countBuffersWithHeap() {
  */
 function keepOptimizedCode() {
   if (!isGiven(/memory[-_]reducer/)) setFlag("--memory-reducer-gc-count=0");
+}
+
+/**
+ * While a host starts or stalls, its calls outlive collections. V8 may then create the objects of all later calls in the
+ * old generation, where they keep their buffers alive until a full collection.
+ */
+function keepCallsYoung() {
+  if (!isGiven(/pretenuring/)) setFlag("--no-allocation-site-pretenuring");
 }
 
 /**

@@ -84,3 +84,11 @@ test("buffers rarely make a server collect a large heap", async () => {
   ];
   assert.ok(2 * server < plain, `${server} full collections, and ${plain} without the flag`);
 });
+
+test("a host creates young objects, even after many like them have lived long", async () => {
+  const probe = join(await tempDir(), "young.cjs");
+  const live = "Array.from({ length: 3e6 }, (_, at) => ({ at }))";
+  writeFileSync(probe, `process.on("exit", () => console.log(%InYoungGeneration(${live}.at(-1))));`);
+  const args = ["--allow-natives-syntax", "--require", probe, COMMAND, "nodehost", "--help"];
+  assert.match(await text(spawn(process.execPath, args).stdout), /true\n$/);
+});
