@@ -2,13 +2,14 @@
  * HTTP server of a master or NodeHost process: /livez, /readyz, /metrics, and for masters the dashboard. It uses plain
  * HTTP, so it must not return any secrets.
  */
-import { createServer, type IncomingMessage, type RequestListener, type ServerResponse } from "node:http";
+import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { DashboardResponse } from "../../master/dashboard/index.js";
 import { checkAddress } from "../../nodehost/index.js";
 import { isLoopbackIp } from "../../shared/access/exposure.js";
 import { bindHttpServer, type HttpServer, isAllowedHostName } from "../../shared/access/http.js";
 import type { Logger } from "../../shared/env/env.js";
+import { createServer } from "../../shared/env/http.js";
 import { errorText } from "../../shared/errors.js";
 import { formatHostPort } from "../../shared/input/host-port.js";
 import type { ProcessMetrics } from "./process-metrics.js";

@@ -7,7 +7,7 @@
  */
 
 import { once } from "node:events";
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { type AuthorizedRequest, bindHttpServer, Guard, type HttpServer } from "../../../shared/access/index.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
@@ -15,6 +15,7 @@ import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
+import { createServer } from "../../../shared/env/http.js";
 import { errorText, hasErrorCode, isOpError } from "../../../shared/errors.js";
 import { NUMBER, OptionTable, STRING, STRINGS } from "../../../shared/input/option-table.js";
 import { isRefusal } from "../../../shared/objects/define.js";

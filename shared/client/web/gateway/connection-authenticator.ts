@@ -5,9 +5,10 @@
  * Invariants: no message is read before `authenticate` has returned the user's name. A connection belongs to one user,
  * and is closed when `authenticate` returns another name or none, or fails.
  */
-import { type IncomingMessage, STATUS_CODES } from "node:http";
+import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { type WebSocket, WebSocketServer } from "ws";
+import { STATUS_CODES } from "../../../env/http.js";
 import { errorText } from "../../../errors.js";
 import { parseOrigin } from "../../../input/origins.js";
 import { isRefusal } from "../../../objects/refusal.js";
