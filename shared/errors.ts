@@ -192,7 +192,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_DATA_STALE: rejected(
     "peers have seen newer data of this directory",
-    "stop the host, let its replicas be replaced under new ids, start it with an empty directory",
+    "stop the host and start it with an empty directory; masters replace its replicas under new ids",
   ),
   DL_ERR_DATA_LOST: rejected(
     "data of this directory is lost, including votes and acknowledged entries",
@@ -200,7 +200,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_HOST_CLONED: rejected(
     "two processes use copies of one directory, or one was restored from a copy",
-    "stop the refused one, let its replicas be replaced, then start it with an empty directory",
+    "stop the refused one and start it with an empty directory; masters replace its replicas",
   ),
   DL_ERR_LOGDB_CORRUPT: rejected(
     "data on disk is damaged",
@@ -229,7 +229,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_ACCESS_LIMIT: rejected(
     "access to the shard is restricted",
-    "restore a new deployment, or set access to read-write with drumline shard change or keyspace change",
+    "restore a backup if the deployment is new, or set access to read-write with drumline shard change or keyspace change",
   ),
   DL_ERR_STORAGE_FAILED: unknown(
     "the disk failed or refused access",
