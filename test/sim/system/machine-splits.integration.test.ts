@@ -9,7 +9,7 @@ import { machineKeyspaceOptions } from "./options.js";
 import { systemRun } from "./seeded-run.js";
 
 /** These catch the planted bugs of bank-machine-splits.ts. Odd seeds are on disk. */
-const NAMED_SEEDS = [1, 2, 6];
+const NAMED_SEEDS = [1, 4, 6];
 
 for (const seed of [...NAMED_SEEDS, ...seedsOf(0, 6)]) {
   test(`M13, V6 and V9 hold with splits of a custom state machine, seed ${seed}`, async () => {
