@@ -192,7 +192,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_DATA_STALE: rejected(
     "peers have seen newer data of this directory",
-    "stop the host and start it with an empty directory; masters replace its replicas under new ids",
+    "stop the host, start it with an empty directory, and replace its replicas; masters do that automatically",
   ),
   DL_ERR_DATA_LOST: rejected(
     "data of this directory is lost, including votes and acknowledged entries",
@@ -200,7 +200,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_HOST_CLONED: rejected(
     "two processes use copies of one directory, or one was restored from a copy",
-    "stop the refused one and start it with an empty directory; masters replace its replicas",
+    "stop the refused one, start it with an empty directory, and replace its replicas; masters do that automatically",
   ),
   DL_ERR_LOGDB_CORRUPT: rejected(
     "data on disk is damaged",

@@ -166,7 +166,7 @@ function readRows(bytes: Uint8Array, file: string, crc32: Crc32): Map<string, st
 function damage(file: string, at: number): string {
   return (
     `${file} is damaged at byte ${at}: without it this host would not recognise lost, old or copied directories of ` +
-    "its peers; let its replicas be replaced and start it with an empty directory"
+    "its peers; start it with an empty directory and let its replicas be replaced"
   );
 }
 

@@ -32,7 +32,7 @@ import type { PeerContacts } from "./peer-contacts.js";
 
 /** Instruction for operators, appended to errors about a refused directory. */
 export const REFUSED_DATA_DIRECTORY_ADVICE =
-  "stop it permanently, let its replicas be replaced under new ids, and start this host again with an empty directory";
+  "stop it permanently, start this host again with an empty directory, and let its replicas be replaced under new ids";
 
 export interface PeerMessageFilterOptions {
   readonly env: Env;

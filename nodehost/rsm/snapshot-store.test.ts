@@ -67,7 +67,7 @@ for (const [name, on] of [
   test(`${name}: create, load, send, receive under another replica id`, () =>
     on(async (place) => {
       const { store, files } = place;
-      const payload = Buffer.from(Array.from({ length: 700_000 }, (_, i) => (i * 13) & 0xff));
+      const payload = Buffer.from(Array.from({ length: 700_000 }, (_, i) => i % 251));
       const meta = await store.create(header(258), (sink) => sink.write(payload), NEVER);
       assert.equal(meta.directory, "snapshot-0000000000000102");
       assert.equal((await readWholeFile(files, pathOf(place, meta))).length, meta.sizeBytes);
