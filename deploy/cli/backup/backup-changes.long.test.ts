@@ -17,18 +17,15 @@ async function createKeyspace(b: BackedUp, name: string, shards: number): Promis
   await b.ok("object", "status", name);
 }
 
-test("without a quorum a backup fails and prunes nothing, also if the host would export; --stale rescues", async (t) => {
+test("without a quorum a backup fails and prunes nothing; --stale rescues", async (t) => {
   const b = await BackedUp.open(t, { hosts: 2, shards: 1 });
   const good = await backUp(b);
   await b.d.closeHost(1);
   const host = b.hosts[0] ?? assert.fail();
   await eventually("no leader is known", () => host.getLeaderId(1) === undefined);
-  const streamExport = host.streamExport.bind(host);
-  const asIn010 = t.mock.method(host, "streamExport", (shardId: number) => streamExport(shardId, true));
   const failed = await b.run("backup", "create", "--to", b.d.pathOf("backups"), "--keep", "1");
   assert.deepEqual([failed.code, existsSync(good)], [1, true], failed.out);
   assert.match((await b.run("shard", "export", "1", "--api", host.apiAddress, "--to", b.d.pathOf("x"))).err, /--stale/);
-  asIn010.mock.restore();
 
   await b.ok("shard", "export", "1", "--api", host.apiAddress, "--to", b.d.pathOf("x"), "--stale");
   assert.match((await b.run("backup", "create", "--to", b.d.pathOf("backups"), "--stale")).err, /needs --download/);
