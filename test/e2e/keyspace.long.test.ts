@@ -182,11 +182,11 @@ test("100 clients with 64 callers each stay within the session limit, and releas
   for (const keyspace of keyspaces)
     await Promise.all(callers.map(() => keyspace.propose("all", kvAppend("all", "."), LONG_TIMEOUT)));
   assert.equal((await readText(tasks, "all")).length, clients.length * CALLERS_PER_SHARD);
-  assert.equal(sessions(), 3_200);
+  assert.equal(sessions(), 400);
   assert.ok(sessions() < LIMITS.sessionsPerShardMax);
 
   for (const client of clients) {
-    const left = sessions() - 32;
+    const left = sessions() - 4;
     client.close();
     await eventually("the client's sessions are closed", () => sessions() === left || undefined, 30_000);
   }

@@ -22,6 +22,7 @@ test("npm installs a clone from its git address, and builds it without its tests
     assert.equal(code, 0, stderr);
   }
   writeFileSync(path.join(folder, "package.json"), JSON.stringify({ private: true }));
+  writeFileSync(path.join(folder, ".npmrc"), "allow-git=root\n");
   const flags = ["--no-audit", "--no-fund", "--prefer-offline"];
   const installed = await npm(["install", ...flags, `git+file://${clone}`], folder);
   assert.equal(installed.code, 0, installed.stderr);

@@ -89,7 +89,7 @@ assert.deepEqual((await drumline.object(Order, "1").read()).row, {
   created_at: CREATED,
   term: { months: 1, days: 2 },
   meta: { tags: ["a"] },
-  receipt: new Uint8Array([1, 2]),
+  receipt: Buffer.from([1, 2]),
 });
 const found = [];
 for await (const hit of drumline.find(Order, "created", { from: CREATED })) found.push(hit.key);

@@ -1,7 +1,6 @@
 /**
  * Deployments of the previous release without certificates, in network namespaces, are upgraded one process at a time
- * while clients write. That release refuses the setting `insecure`, so each process gets the setting together with the
- * new version, and loses it again in a rollback.
+ * while clients write. Some processes are rolled back on the way.
  */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -40,8 +39,8 @@ class Service {
     this.#ports = ports;
   }
 
-  start(flags = ""): void {
-    this.#command = this.machine.open(`${this.words} ${flags}`.trimEnd());
+  start(): void {
+    this.#command = this.machine.open(`${this.words} --insecure`);
   }
 
   async stop(): Promise<void> {
@@ -69,7 +68,7 @@ async function upgrade(world: Machines, services: readonly Service[], master: Ma
   const callers = new Callers();
   const start = async (service: Service, home: string): Promise<void> => {
     install(service.machine, home);
-    service.start(home === old ? "" : "--insecure");
+    service.start();
     await service.ready();
     await callers.awaitProgress(`after ${service.words}`);
   };
@@ -79,11 +78,9 @@ async function upgrade(world: Machines, services: readonly Service[], master: Ma
     await callers.awaitProgress("before the upgrade");
 
     await first.stop();
-    const early = await first.machine.run(`${first.words} --insecure`);
-    assert.equal(early.code, 2, "the previous release does not know the setting");
     install(first.machine, ROOT);
-    const forgotten = await first.machine.run(first.words);
-    assert.deepEqual([forgotten.code, /set insecure/.test(forgotten.stderr)], [2, true], forgotten.stderr);
+    const refused = await first.machine.run(`${first.words} --insecure=false`);
+    assert.deepEqual([refused.code, /set insecure/.test(refused.stderr)], [2, true], refused.stderr);
     await start(first, ROOT);
 
     for (const service of services.slice(1, -1)) await restart(service, ROOT);
@@ -114,7 +111,7 @@ for (const kind of ["found", "grow"]) {
         await alone.ready();
         await alone.stop();
       }
-      await a.succeeds(`cluster ${kind} --data ./data --masters ${masters}`);
+      await a.succeeds(`cluster ${kind} --data ./data --masters ${masters} --insecure`);
       world.shareSettings();
       const services = all.map((machine) => new Service(machine, words, [7402, 7502]));
       for (const service of services) service.start();
