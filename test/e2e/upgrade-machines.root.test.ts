@@ -79,7 +79,10 @@ async function upgrade(world: Machines, services: readonly Service[], master: Ma
 
     await first.stop();
     install(first.machine, ROOT);
-    const refused = await first.machine.run(`${first.words} --insecure=false`);
+    // `cluster found` and `cluster grow` have stored the setting. Without it, the default must refuse the address.
+    const settings = join(first.machine.dir, "drumline.yaml");
+    writeFileSync(settings, readFileSync(settings, "utf8").replace(/^insecure:.*\n/m, ""));
+    const refused = await first.machine.run(first.words);
     assert.deepEqual([refused.code, /set insecure/.test(refused.stderr)], [2, true], refused.stderr);
     await start(first, ROOT);
 
