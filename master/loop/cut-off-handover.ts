@@ -4,12 +4,12 @@
  * restarts the timeout after which a host counts as down. Raft does not notice either problem, and would let that
  * master lead forever.
  *
- * If no master receives reports, the leadership rotates slowly. That does no harm, because no master could act anyway.
+ * If no master receives reports, the leadership rotates slowly. That does no harm, because no master could repair anyway.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { DetectorTiming, FailureDetector } from "../detect/index.js";
-import { type MasterStore, transferLeadershipToNextMaster } from "../members/index.js";
+import { JOIN_MS, type MasterStore, transferLeadershipToNextMaster } from "../members/index.js";
 
 export interface CutOffHandoverOptions {
   readonly env: Pick<Env, "now" | "logger">;
@@ -39,7 +39,9 @@ export class CutOffHandover {
     const nowMs = env.now();
     if (!detector.hears) this.#notReceivingAtMs = nowMs;
     if (!store.leadership().leading || nowMs - this.#notReceivingAtMs > timing.steadyMs) this.#usefulAtMs = nowMs;
-    if (detector.hears || nowMs - this.#usefulAtMs < timing.downMs) return;
+    // A replacement waits `JOIN_MS` for a silent new master, and each new leader begins that wait again.
+    const waitMs = timing.downMs + (store.view().requestedReplacement === undefined ? 0 : JOIN_MS);
+    if (detector.hears || nowMs - this.#usefulAtMs < waitMs) return;
     this.#usefulAtMs = nowMs;
     transferLeadershipToNextMaster(store).then(
       (to) =>

@@ -8,6 +8,7 @@ export { OutdatedHostLogger, raiseFeatureLevel } from "./feature-level.js";
 export { decideMasterStart, type MasterMember, type ReportedMasterMembership } from "./identify.js";
 export {
   addMaster,
+  JOIN_MS,
   listMasterStatuses,
   type MasterMemberStatus,
   planAddMaster,

@@ -41,7 +41,7 @@ const SILENT_MS = 2_000;
 /** A new master is promoted only if it lags by at most this many entries. The engine checks the lag again. */
 const LAG_MAX = 100;
 /** A newly added master has this much time to learn that it was added, to start, and to answer. */
-const JOIN_MS = 20_000;
+export const JOIN_MS = 20_000;
 export const MASTER_STEP_OPTIONS = { timeoutMs: 5_000 };
 const NOT_TOLD: Build = { version: "", featureLevel: 0 };
 

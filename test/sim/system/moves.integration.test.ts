@@ -32,6 +32,10 @@ test("the masters finish the replacement of one of them without the zone in whic
   await assertSurvives(1, { cause: "masterReplace", steps: ["remove"], hitsMoves: true }, ZONES);
 });
 
+test("the replacement of a master ends although NATS is down, and the masters keep passing on the leadership", async () => {
+  await assertSurvives(305_480_018);
+});
+
 longTest("M21 and V12 hold in seeded runs that lose a failure domain", async () => {
   for (const seed of seedsOf(1, 30)) await assertSurvives(seed);
 });
