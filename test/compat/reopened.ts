@@ -188,8 +188,15 @@ export async function importAll(
 
 /** Gives a record of today's export the form that the release exported. */
 export function asExportedBy(release: string): (record: objects.ObjectRecord) => objects.ObjectRecord {
-  const hasVersions = readRecording(release).diaries !== undefined;
-  return (record) => withoutDeleted(hasVersions ? record : withoutVersions(record));
+  const { diaries, objects: recorded } = readRecording(release);
+  const records = recorded && (objects.decodeValue(Buffer.from(recorded.records, "base64")) as objects.ObjectRecord[]);
+  if (records?.some(({ deleted }) => deleted !== undefined)) return withoutNestedMark;
+  return (record) => withoutDeleted(diaries === undefined ? withoutVersions(record) : record);
+}
+
+/** A record without the item "[]" of `deleted`, which feature level 12 adds for a state with a nested object. */
+function withoutNestedMark(record: objects.ObjectRecord): objects.ObjectRecord {
+  return { ...record, ...(record.deleted && { deleted: record.deleted.filter((field) => field !== "[]") }) };
 }
 
 /** A record without the field `deleted`, which archives and releases before 0.11 do not export. */
