@@ -26,7 +26,7 @@ export class QuiescencePhase {
     const { quiesceAfterMs, electionTimeoutMs } = world.options;
     if (quiesceAfterMs === 0 || world.ledger.stranded > 0 || world.repair.hopeless) return;
     if (world.ledger.poisonedAt !== undefined) return;
-    this.#unblockPromotions();
+    await this.#unblockPromotions();
     const idleMs = this.#slowestMs * (quiesceAfterMs / electionTimeoutMs);
     await this.#until("quiesces", idleMs, () => allQuiesced(world));
     const leader = world.leader();
@@ -43,11 +43,13 @@ export class QuiescencePhase {
   }
 
   /** A promotion waits for the end of a joint configuration, and keeps the shard awake meanwhile. */
-  #unblockPromotions(): void {
+  async #unblockPromotions(): Promise<void> {
     const { joint } = this.#world.ledger.membership;
     const leader = this.#world.leader();
     if (joint === undefined || leader?.core?.status().promotions.some(({ state }) => state !== "gaveUp") !== true)
       return;
+    // The leader refuses proposals until it has noticed that its disk has room again.
+    await this.#until("finds room on its disk", 0, () => !leader.disk.full);
     const replicaId = leader.id === joint.outgoing ? joint.incoming : joint.outgoing;
     const change = { kind: "remove", replicaId, target: "", expectedConfigChangeIndex: 0, bootstrap: false } as const;
     leader.desk.propose(EntryType.ConfigChange, [encodeConfigChange(change)]);
