@@ -54,7 +54,7 @@ const BUGS: readonly Mutant[] = [
     find: "        return this.#wasRemoved;",
     replace: "        return false;",
     invariant: "a reply or result runs after the command before it has removed the object",
-    seed: ["objects", 48],
+    seed: ["objects", 58],
   },
   {
     id: "timer-early",

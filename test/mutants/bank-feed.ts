@@ -7,7 +7,7 @@ const PAGE = "nodehost/objects/feed/feed-page-builder.ts";
 const BUGS: readonly Mutant[] = [
   {
     id: "change-log-trims-too-much",
-    seed: ["objects", 1],
+    seed: ["objects", 3],
     file: LOG,
     find: "const keptFrom = this.end - this.bytesMax;",
     replace: "const keptFrom = this.end - this.bytesMax / 4;",
@@ -15,7 +15,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "feed-skips-what-was-trimmed",
-    seed: ["objects", 1],
+    seed: ["objects", 3],
     file: "nodehost/objects/feed/feed-position.ts",
     find: "if (position.offset < log.start) {",
     replace:
@@ -32,7 +32,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "cursor-passes-its-backlog",
-    seed: ["objects", 8706],
+    seed: ["objects", 2],
     file: "nodehost/objects/feed/feed.ts",
     find: "...oldestUndelivered(backlog, delivered)",
     replace: "...oldestUndelivered(backlog, delivered), offset: backlog.end, afterKey: undefined",

@@ -455,7 +455,7 @@ export const RAFT: readonly Mutant[] = [
     find: "const index = Math.min(stored, commitLimitDuringSelfRemoval(s));",
     replace: "const index = stored;",
     invariant: "a leader is removed while only it and a witness have the committed entries (L1)",
-    seed: ["simulation", 310],
+    tests: ["nodehost/raft/witness.test.ts"],
   },
   {
     id: "witness-reads",

@@ -96,7 +96,7 @@ const BUGS: readonly Mutant[] = [
     find: "args, origin, from };",
     replace: "args, origin, from: from === 0 ? from : undefined };",
     invariant: "the call of an effect is booked in the wrong unit",
-    seed: ["objects", 43],
+    seed: ["objects", 26],
   },
   {
     id: "import-drops-effects",
