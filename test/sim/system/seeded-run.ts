@@ -370,6 +370,8 @@ export class SystemRun {
     const { system, clients } = this;
     const { world, timing, sizes, heaps } = system;
     this.#lasting = { faults, promised: 0, shards: 0, took: 0 };
+    // The deadline of the promise counts on healthy copies.
+    this.#restores.isOn = false;
     this.nemesis.end(new Set([...faults].flatMap(([number, { kind }]) => (kind === "dead" ? number : []))));
     system.planner = async () => [];
     for (const number of sizes?.shortHosts ?? []) sizes?.free(number, heaps.get(number));
